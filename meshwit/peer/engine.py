@@ -38,8 +38,9 @@ from meshwit.peer.blobs.site_import import Site
 from meshwit.peer.cache.auto_pruning import keep_pruned
 from meshwit.peer.exec.dedicated.sandbox import Sandbox
 from meshwit.peer.exec.pool import WorkerPool
-from meshwit.peer.exec.process_start import USUAL_MODULES, open_sources
+from meshwit.peer.exec.process_start import USUAL_MODULES
 from meshwit.peer.exec.shared_directory import ProcessDirectory, scratch_root
+from meshwit.peer.forking.availability import open_sources
 from meshwit.peer.jobs.device_interface import JobDevice
 from meshwit.peer.jobs.installation.install_holds import InstallHolds
 from meshwit.peer.jobs.job_services import JobServices
@@ -89,7 +90,7 @@ _SERVER_MODULES: Final = (
     "meshwit.programs.execution",
     "meshwit.programs.view_runs",
     "meshwit.workspace.file_view.call_server",
-    "meshwit.peer.exec.forking.template_main",
+    "meshwit.peer.forking.template_main",
     "encodings.idna",
     "platformdirs",
 )
@@ -174,12 +175,13 @@ class JobEngine:
         self.codec = registry.codec(self.blobs.wire_type())
         self.scratch = ProcessDirectory(scratch_root())
         self._packages = {name: found for name, found in registry.packages.items() if name != meshwit.__name__}
+        self._sources = open_sources(*USUAL_MODULES, *_SERVER_MODULES)
         self._pool_options: dict[str, Any] = {
             "codec": self.codec,
             "codec_factory": "meshwit.peer.exec.task_loader:make_codec",
             "codec_setup": self._worker_setup(),
             "idle_s": settings.idle_s,
-            "sources": open_sources(*USUAL_MODULES, *_SERVER_MODULES),
+            "fork": self._sources.start_worker if self._sources else None,
         }
         self.install_holds = InstallHolds(settings.journal)
         self._pool = WorkerPool(settings.workers, **self._pool_options)
@@ -220,8 +222,8 @@ class JobEngine:
         usable = await loop.run_in_executor(None, self.registry.usable)
         for more in usable.values():
             self.capabilities |= more
-        if sources := self._pool_options["sources"]:
-            stack.push_async_callback(sources.close)
+        if self._sources is not None:
+            stack.push_async_callback(self._sources.close)
         await stack.enter_async_context(self._pool)
         self.routes = PeerRoutes(self.me, self.blobs.folder, self.mesh.misbehaved)
         stack.callback(self.routes.close)
@@ -270,6 +272,7 @@ class JobEngine:
             allow_pickle=settings.allow_pickle,
             supply=supply,
             pool_options=self._pool_options,
+            sources=self._sources,
             sandbox=settings.sandbox,
             environments_bytes=settings.environments_bytes,
             private=[settings.journal] if settings.journal else [],

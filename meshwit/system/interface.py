@@ -225,6 +225,9 @@ class OperatingSystem(ABC):
     def end_group(self, pid: int, *, force: bool) -> None:
         """End a detached child and its process group. Without `force` they may clean up, if the system allows it."""
 
+    def name_process(self, name: str) -> None:
+        """Set what tools such as `top` call this process, since a forked one keeps its parent's command."""
+
     def kill_own_group(self) -> None:
         """Kill this process and its process group, if it leads one."""
 

@@ -124,6 +124,10 @@ class Linux(posix.Posix):
         size = sizes.get("Pss_Anon" if anonymous else "Pss") or sizes.get("Pss")  # Linux 5.3 added the first
         return None if size is None else int(size) * 1024
 
+    def name_process(self, name: str) -> None:
+        with contextlib.suppress(OSError):
+            Path("/proc/self/comm").write_text(name, encoding="ascii")
+
     def uptime_s(self) -> float:
         return time.clock_gettime(CLOCK_BOOTTIME)
 

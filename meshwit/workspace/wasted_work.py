@@ -31,6 +31,7 @@ _REMEDIES: Final = {
     DiscardReason.CLEANED: "set MESHWIT_SCRATCH to a folder without a cleaner; if none ran, name the deleted files",
     DiscardReason.OUTSIDE: _IN_PLACE,
     DiscardReason.NO_VIEW: "MESHWIT_FILE_VIEW=off starts the runs without a view",
+    DiscardReason.SOFTWARE: "let a command change the environment before the job, or use --no-repeat",
     DiscardReason.SERVING: "`meshwit doctor` checks the connections and disks",
 }
 

@@ -81,7 +81,7 @@ def test_an_installation_arrives_and_is_repeated_once(shell):
     done = shell(
         f"""{ACTIVATE}; each -j1 "$install" ::: 1 2 3; each "python -Bc 'import m{{}}; print(m{{}}.N)'" ::: 3"""
     )
-    assert done.stdout == "3\n" and "1 attempt needed its own copy of the software" in done.stderr
+    assert done.stdout == "3\n" and "1 attempt could not use the shared software" in done.stderr
 
 
 def test_no_run_sees_the_bytes_of_a_discarded_write(shell):

@@ -25,8 +25,8 @@ from meshwit.outcome import TaskFault
 from meshwit.peer.cache.auto_pruning import keep_pruned
 from meshwit.peer.exec.batches import BatchResults, TaskBatch
 from meshwit.peer.exec.pool import WorkerPool, count_processes_max
-from meshwit.peer.exec.process_start import open_sources
 from meshwit.peer.exec.shared_directory import ProcessDirectory, scratch_root
+from meshwit.peer.forking.availability import open_sources
 from meshwit.peer.monitors.keep_awake import stay_awake_while
 from meshwit.peer.protocol.items import RunningQuery
 
@@ -53,7 +53,7 @@ class RunPool:
             codec=Codec([store.wire_type()]),
             codec_factory=f"{__package__}.run_worker:make_codec",
             codec_setup={"blobs": str(store.folder)},
-            sources=self._sources,
+            fork=self._sources.start_worker if self._sources else None,
         )
         self._opened: Future[tuple[asyncio.AbstractEventLoop, Path]] = Future()
         self._thread = threading.Thread(target=asyncio.run, args=(self._serve(),), name="meshwit", daemon=True)

@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Callable, Container, Iterable, Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, assert_never
+from typing import Any, Final, assert_never
 
 import msgspec
 
@@ -54,9 +54,6 @@ from meshwit.peer.exec.shared_directory import ProcessDirectory, memory_root
 from meshwit.peer.exec.shared_memory import SegmentError, Segments, segments_max
 from meshwit.peer.exec.worker_process import GRACE_S, BusyWorker, WorkerProcess, WorkerSupervisor
 from meshwit.system import SYSTEM
-
-if TYPE_CHECKING:
-    from meshwit.peer.exec.forking.process_sources import ProcessSources
 
 MEMORY_SHARE_MAX: Final = 0.9
 """Share of the usable memory for a task without a limit of its own: the task should fail before the system kills
@@ -96,7 +93,7 @@ class WorkerPool:
         pipe_threads: bool | None = None,
         venv: Path | None = None,
         viewed: Fork | None = None,
-        sources: ProcessSources | None = None,
+        fork: Fork | None = None,
     ) -> None:
         """Create a pool; no process starts yet.
 
@@ -114,7 +111,7 @@ class WorkerPool:
             pipe_threads: use threads for the pipes, as on systems whose loop cannot watch them.
             venv: a built environment for the processes, instead of this one.
             viewed: starts the processes with a caller's Python, instead of this one.
-            sources: forks the processes that use this Python. Its owner closes it after the pool.
+            fork: starts the processes that use this Python, instead of a new interpreter for each.
         """
         self.size: Final = usable_cores() if size is None else size
         self._core = PoolCore(self.size, idle_s=idle_s)
@@ -125,7 +122,7 @@ class WorkerPool:
         self._root = directory or memory_root()
         self._config: dict[str, Any] = {"loader": loader, "codec": codec_factory, "codec_setup": codec_setup}
         self._venv, self._viewed = venv, viewed
-        self._fork = viewed or (sources.start_worker if sources and not venv else None)
+        self._fork = None if venv else viewed or fork
         self._templates: dict[int, Fork] = {}
         self._crew = WorkerSupervisor(self.size, self._on_frame, self._on_exit, pipe_threads=pipe_threads)
         self._batches = OpenBatches(self.size)

@@ -4,21 +4,17 @@ before there is a pool: `meshwit run` starts some while it reads the script."""
 from __future__ import annotations
 
 import contextlib
-import importlib
 import os
 import signal
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias
+from typing import IO, Any, Final, NamedTuple, Protocol, TypeAlias
 
 import meshwit
 from meshwit.environments import MANIFEST
 from meshwit.system import SYSTEM
-
-if TYPE_CHECKING:
-    from meshwit.peer.exec.forking.process_sources import ProcessSources
 
 EARLY_MAX: Final = 4
 """A short job needs few worker processes; the pool starts more when there is work for them."""
@@ -87,16 +83,6 @@ class StartedProcess(NamedTuple):
 
 
 _early: list[StartedProcess] = []
-
-
-def open_sources(*modules: str) -> ProcessSources | None:
-    """Return sources whose server imports these modules; None on a system where forking is unsafe or impossible."""
-    if SYSTEM.name != "linux":
-        return None
-    sources: ProcessSources = importlib.import_module("meshwit.peer.exec.forking.process_sources").ProcessSources(
-        modules
-    )
-    return sources
 
 
 def start_early(count: int, module: str = WORKER_MODULE) -> None:

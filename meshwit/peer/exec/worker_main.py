@@ -478,10 +478,10 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUA
     is_forked = sys.argv[1] in (FORK_SERVER, TEMPLATE)
     if sys.argv[1] == FORK_SERVER:
         _import_ahead(*sys.argv[2:])
-        sys.argv[1:] = [str(_import_object("meshwit.peer.exec.forking.device_server:serve_device")())]
+        sys.argv[1:] = [str(_import_object("meshwit.peer.forking.device_server:serve_device")())]
     elif sys.argv[1] == TEMPLATE:
         _import_ahead(*USUAL_MODULES)
-        sys.argv[1:] = [str(_import_object("meshwit.peer.exec.forking.template_main:serve_template")(int(sys.argv[2])))]
+        sys.argv[1:] = [str(_import_object("meshwit.peer.forking.template_main:serve_template")(int(sys.argv[2])))]
     argument = sys.argv[1]
     given = msgspec.json.decode(argument, type=WorkerConfig) if argument.startswith("{") else None
     SYSTEM.die_when_closed(given.lifeline if given is not None else int(argument))

@@ -26,6 +26,7 @@ from meshwit.plugins.registry import Registry
 from meshwit.requirements.resources import NO_SUPPLY, ResourceSupply
 
 if TYPE_CHECKING:
+    from meshwit.peer.forking.process_sources import ProcessSources
     from meshwit.peer.replication.store.history_store import HistoryStore
     from meshwit.peer.replication.store.job_store import JobStorage
 
@@ -76,7 +77,7 @@ class JobDevice(msgspec.Struct, frozen=True):
         wall: Unix time.
         functions: packages whose functions tasks may call by name.
         allow_pickle: tasks may carry pickles, and so arbitrary code.
-        supply, pool_options, sandbox: see `WorkerService`.
+        supply, pool_options, sources, sandbox: see `WorkerService`.
         package_change: see `plugins.packages.ChangeCheck`.
     """
 
@@ -98,6 +99,7 @@ class JobDevice(msgspec.Struct, frozen=True):
     allow_pickle: bool = False
     supply: ResourceSupply = NO_SUPPLY
     pool_options: Mapping[str, Any] | None = None
+    sources: ProcessSources | None = None
     sandbox: Sandbox | None = None
     controllers: Mapping[str, str] | None = None
     package_change: Callable[[Sequence[str], str], str] = lambda *_: ""

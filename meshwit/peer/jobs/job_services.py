@@ -95,6 +95,7 @@ class JobServices:
             policy=mesh.policy,
             supply=device.supply,
             pool_options=device.pool_options,
+            sources=device.sources,
             sandbox=device.sandbox,
         )
         self.leader_service = types.leader(

@@ -10,21 +10,21 @@ import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.lazy import lazy_module
-from meshwit.peer.exec.forking.template_choice import ProgramStart, PythonProgram
 from meshwit.peer.exec.process_start import Fork
+from meshwit.peer.forking.template_choice import ProgramStart, PythonProgram
 from meshwit.peer.protocol.tasks import OpenStep
 from meshwit.pycall.program_imports import ProgramImports
 from meshwit.workspace.file_view.call_protocol import ViewedPython
 
 if TYPE_CHECKING:
-    from meshwit.peer.exec.forking import templates
-    from meshwit.peer.exec.forking.process_sources import ProcessSources
+    from meshwit.peer.forking import templates
+    from meshwit.peer.forking.process_sources import ProcessSources
 else:
-    templates = lazy_module("meshwit.peer.exec.forking.templates")
+    templates = lazy_module("meshwit.peer.forking.templates")
 
 
 class StepTemplates:
-    """Create it on the running loop.
+    """Follows the steps of one worker service.
 
     Args:
         sources: None on a system that cannot fork.

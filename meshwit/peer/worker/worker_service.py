@@ -10,7 +10,7 @@ import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, assert_never
+from typing import TYPE_CHECKING, Any, assert_never
 
 import msgspec
 
@@ -68,6 +68,9 @@ from meshwit.workspace.file_view.credentials import find_missing_path
 from meshwit.workspace.file_view.view_or_copy import explain_copying
 from meshwit.workspace.file_view.view_variables import select_own
 
+if TYPE_CHECKING:
+    from meshwit.peer.forking.process_sources import ProcessSources
+
 Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
 DISOWNED = "runs arbitrary code only for its owner, and is no longer yours: `meshwit mine` links the devices again"
@@ -98,6 +101,7 @@ class WorkerService:
         package_change: see `plugins.packages.ChangeCheck`.
         supply: GPUs and named resources.
         pool_options: the arguments of `WorkerPool`, for steps that cannot share `pool`.
+        sources: for templates and views; None on a system that does not fork.
         sandbox: for other people's code; None to refuse it, or with `pickles` to run it unconfined.
         is_own: true for same-owner devices, whose steps may run any function and pickle.
     """
@@ -121,6 +125,7 @@ class WorkerService:
         policy: JobPolicy | None = None,
         supply: ResourceSupply = NO_SUPPLY,
         pool_options: Mapping[str, Any] | None = None,
+        sources: ProcessSources | None = None,
         sandbox: Sandbox | None = None,
     ) -> None:
         self.host = TaskHost(me, pool.size, pool.memory_max_bytes)
@@ -139,7 +144,7 @@ class WorkerService:
         self._views = StepViews(lambda *refusal: self._loop.call_soon(self._refuse, *refusal), self._notify_caller)
         self._pool_options = pool_options or {}
         scratch = self._pool_options.get("codec_setup", {}).get("scratch", "")
-        self._templates = StepTemplates(self._pool_options.get("sources"), scratch)
+        self._templates = StepTemplates(sources, scratch)
         self._bytes_of = bytes_of
         self._sandbox = sandbox
         self._sandboxed: set[int] = set()

@@ -23,6 +23,8 @@ OPENED_TO_EXECUTE: Final = 0x20
 RENAME_NOREPLACE: Final = 1
 EXPIRES_MINOR: Final = 38
 """From this version on, which is Linux 6.2, a name can expire while the pages of its file stay cached."""
+DROP_VARIABLE: Final = "MESHWIT_FILE_VIEW_DROP"
+"""Set to behave as on Linux before 6.2."""
 _WRITE_BYTES_MAX: Final = 1 << 20
 _FOREVER_S: Final = 10**8
 _UNKNOWN_INODE: Final = 0xFFFFFFFF
@@ -246,6 +248,11 @@ class FuseConnection:
                         error = errno.EIO
                         self._on_error(reason)
             self._send(-error, unique, reply)
+
+    @property
+    def can_expire(self) -> bool:
+        """Whether a name can expire while the kernel keeps its pages and the mounts below it."""
+        return self.minor >= EXPIRES_MINOR and not os.environ.get(DROP_VARIABLE)
 
     def expire_name(self, folder: int, name: bytes, *, drop: bool) -> None:
         """Make the kernel look up a name again. With `drop`, it also frees its pages, and detaches mounts below it.

@@ -45,7 +45,7 @@ class DiscardReason(enum.Enum):
     RECALLED = "waited for files while this device was idle"
     NO_VIEW = "needed something that a view lacks"
     PROCESSOR = "used an instruction that another processor lacks"
-    SOFTWARE = "needed its own copy of the software"
+    SOFTWARE = "could not use the shared software"
 
 
 _OF_FAULTS: Final = {

@@ -33,11 +33,11 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.files.debug_log import DEBUG_VARIABLE
 from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
 from meshwit.system.mounting import launcher
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths
 from meshwit.system.mounting.forked_launcher import DEVICE_ROOT
 from meshwit.system.mounting.launcher_client import LauncherLink
-from meshwit.system.process_names import name_process
 from meshwit.workspace.ahead.folder_setup import RUN_ENDED
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.file_view.call_protocol import (
@@ -244,7 +244,7 @@ def _list_paths(python: ViewedPython) -> DevicePaths:
 def serve_view(descriptors: Sequence[int]) -> NoReturn:
     """The entry of the server; see `ProcessSources.start_viewed`."""
     order_file, flag, errors, for_launcher, for_worker = descriptors
-    name_process("meshwit-view")
+    SYSTEM.name_process("meshwit-view")
     os.dup2(errors, 2)
     with open(order_file, "rb") as file:
         order = msgspec.msgpack.decode(file.read(), type=ViewOrder)

@@ -28,7 +28,7 @@ from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, count_blo
 from meshwit.workspace.file_view.nodes import PrivateContent, ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, describe_memory_use
 from meshwit.workspace.file_view.queries import ViewFaultError, join_path
-from meshwit.workspace.file_view.special_programs import check_program, is_locker
+from meshwit.workspace.file_view.software.special_programs import check_program, is_locker
 from meshwit.workspace.file_view.write_layer import WriteLayer, refuse
 from meshwit.workspace.observations import (
     HAS_ATTRIBUTES,

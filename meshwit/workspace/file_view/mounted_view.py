@@ -29,7 +29,6 @@ from meshwit.workspace.entries import ContentPacker, Entries, describe_changes
 from meshwit.workspace.file_view.caller_files import FileSource
 from meshwit.workspace.file_view.filesystem import ViewFilesystem
 from meshwit.workspace.file_view.held_contents import HeldContents
-from meshwit.workspace.file_view.kept_names import SOFTWARE_CURRENT_S, can_expire
 from meshwit.workspace.file_view.layer_changes import collect_changes
 from meshwit.workspace.file_view.live.filesystem import LiveFilesystem
 from meshwit.workspace.file_view.live.publisher import LivePublisher
@@ -38,7 +37,7 @@ from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, PrivateMemo
 from meshwit.workspace.file_view.queries import CheckPort, FileBlocks, ViewFaultError, join_path
 from meshwit.workspace.file_view.read_tracking import TaskRecord
 from meshwit.workspace.file_view.software.link import NoSharingError, SoftwareLink, is_within
-from meshwit.workspace.file_view.software.messages import SoftwareShape, TaskNotice
+from meshwit.workspace.file_view.software.messages import SOFTWARE_CURRENT_S, SoftwareShape, TaskNotice
 from meshwit.workspace.file_view.tracing_filesystem import NOT_TRACED, TracingFilesystem
 from meshwit.workspace.file_view.write_layer import LayerRules, WriteLayer
 from meshwit.workspace.input_trace import InputTrace
@@ -177,9 +176,35 @@ class MountedView:
         withheld = frozenset(map(self._resolve, shape.paths.withheld))
         mount_points = {target: os.path.isdir(source) for target, source in binds}
         hidden = withheld.union(shape.paths.hidden)
-        shared = self._join_software(self.software, mount_points, hidden) if self.software else []
+        with contextlib.ExitStack() as unserved:
+            # The software mount knows a view by its namespace, which exists from here on.
+            device = self.launcher.mount(shape.user, shape.group, self.private / "mount")
+            unserved.callback(os.close, device)
+            shared = self._join_software(self.software, mount_points, hidden) if self.software else []
+            self._make_layer(folder, mount_points | dict.fromkeys([*shared, MEMORY_PROBE], True), hidden, withheld)
+            unserved.pop_all()
+        self._connection = FuseConnection(
+            device,
+            self._files,
+            (shape.user, shape.group),
+            self._lock,
+            self._note_error,
+            reports_closes=self._publish is not None or shape.has_live_paths,
+        )
+        self._server = threading.Thread(target=self._serve, args=(device,), name="meshwit-view", daemon=True)
+        self._server.start()
+        # The launcher looks up its mount points in the view, so the server must be running by now.
+        if self.software is not None:
+            self.software.on_notice = self._take_notice
+            self.software.attach(self.launcher)
+        self.launcher.enter([(source, target) for target, source in binds])
+
+    def _make_layer(
+        self, folder: bytes, mount_points: Mapping[bytes, bool], hidden: frozenset[bytes], withheld: frozenset[bytes]
+    ) -> None:
+        shape = self.shape
         rules = LayerRules(
-            mount_points=mount_points | dict.fromkeys([*shared, MEMORY_PROBE], True),
+            mount_points=mount_points,
             hidden=hidden,
             withheld=withheld,
             exempt=shape.exempt,
@@ -200,22 +225,6 @@ class MountedView:
             self.live = self._files.publisher = LivePublisher(self._layer, self._files, self._lock)
         if IS_DEBUGGING:
             log_requests(self._files, self._files.locate, log_debug)
-        device = self.launcher.mount(shape.user, shape.group, self.private / "mount")
-        self._connection = FuseConnection(
-            device,
-            self._files,
-            (shape.user, shape.group),
-            self._lock,
-            self._note_error,
-            reports_closes=self._publish is not None or shape.has_live_paths,
-        )
-        self._server = threading.Thread(target=self._serve, args=(device,), name="meshwit-view", daemon=True)
-        self._server.start()
-        # The launcher looks up its mount points in the view, so the server must be running by now.
-        if self.software is not None:
-            self.software.on_notice = self._take_notice
-            self.software.attach(self.launcher)
-        self.launcher.enter([(source, target) for target, source in binds])
 
     def _join_software(
         self, software: SoftwareLink, mount_points: Mapping[bytes, bool], hidden: frozenset[bytes]
@@ -366,7 +375,7 @@ class MountedView:
 
     def _expire_software(self, changed: Iterable[tuple[ViewNode, bytes]]) -> None:
         for parent, name in changed:
-            self._connection.expire_name(parent.number, name, drop=not can_expire(self._connection))
+            self._connection.expire_name(parent.number, name, drop=not self._connection.can_expire)
             self._connection.expire_attributes(parent.number)
 
     def fail(self, fault: ViewFault) -> None:
@@ -488,11 +497,11 @@ class MountedView:
 
     def _expire(self, names: Mapping[tuple[ViewNode, bytes], ViewNode], replaced: set[ViewNode], folder: bytes) -> None:
         """Make the next task look up every name, which shows what it uses."""
-        is_gentle = can_expire(self._connection)
+        can_expire = self._connection.can_expire
         for (parent, name), node in names.items():
             # Older kernels can only drop a name. For the working directory or one above it, that would break `getcwd`.
-            if is_gentle or not (node.is_folder and (folder + b"/").startswith(node.origin + b"/")):
-                self._connection.expire_name(parent.number, name, drop=node in replaced or not is_gentle)
+            if can_expire or not (node.is_folder and (folder + b"/").startswith(node.origin + b"/")):
+                self._connection.expire_name(parent.number, name, drop=node in replaced or not can_expire)
 
     @contextlib.contextmanager
     def keep_leftovers(self, job: str) -> Iterator[None]:

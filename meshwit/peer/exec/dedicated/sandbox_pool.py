@@ -202,7 +202,7 @@ class SandboxPool(WorkerPool):
         on_stored: Callable[[str, int], None] = lambda *_: None,
         **options: Any,
     ) -> None:
-        options.update(idle_s=IDLE_S, segments_bytes_max=1, sources=None)
+        options.update(idle_s=IDLE_S, segments_bytes_max=1, fork=None)
         super().__init__(1, **options)
         self._sandbox = sandbox
         self._step_blobs = blobs

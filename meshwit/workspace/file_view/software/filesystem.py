@@ -23,7 +23,7 @@ from meshwit.workspace.file_view.caller_files import FileSource
 from meshwit.workspace.file_view.nodes import PrivateContent, ViewNode
 from meshwit.workspace.file_view.queries import FileBlocks, ViewFaultError, join_path
 from meshwit.workspace.file_view.software.messages import SoftwareShape, WrittenBytecode
-from meshwit.workspace.file_view.special_programs import check_program, is_locker
+from meshwit.workspace.file_view.software.special_programs import check_program, is_locker
 from meshwit.workspace.file_view.write_layer import STAND_IN, refuse
 from meshwit.workspace.observations import (
     HAS_ATTRIBUTES,

@@ -15,6 +15,9 @@ from meshwit.system.mounting import launcher
 from meshwit.workspace.file_view.availability import ViewAccess
 from meshwit.workspace.observations import FileStatus, ViewFault
 
+SOFTWARE_CURRENT_S: Final = 30.0
+"""Within a job, the software is compared with the caller's this often."""
+
 
 class SoftwareShape(msgspec.Struct, frozen=True):
     """Views with equal shapes share a mount.

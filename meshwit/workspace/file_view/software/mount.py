@@ -20,12 +20,12 @@ from meshwit.system.mounting.fuse import FuseConnection
 from meshwit.system.mounting.launcher_client import LauncherLink
 from meshwit.system.mounting.request_log import log_requests
 from meshwit.workspace.file_view.caller_files import CallerFiles
-from meshwit.workspace.file_view.kept_names import SOFTWARE_CURRENT_S, can_expire
 from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.queries import ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.workspace.file_view.software.filesystem import SoftwareFilesystem, SpoiledPagesError
 from meshwit.workspace.file_view.software.messages import (
+    SOFTWARE_CURRENT_S,
     BeginTask,
     JoinMount,
     SoftwareUse,
@@ -164,7 +164,7 @@ class SoftwareMount:
                 self._checked_at.clear()
             self._checked_at[key] = now
         for folder, name in names:
-            self._connection.expire_name(folder.number, name, drop=not can_expire(self._connection))
+            self._connection.expire_name(folder.number, name, drop=not self._connection.can_expire)
         for folder in folders:
             self._connection.expire_attributes(folder.number, with_listing=True)
 

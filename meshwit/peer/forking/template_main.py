@@ -20,12 +20,12 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.files.output_capture import unbuffer_streams
 from meshwit.lang.gc_pause import pause_collection
-from meshwit.peer.exec.forking.fork_server import ForkServer, adopt_streams, send_answer
-from meshwit.peer.exec.forking.import_inputs import ImportInputs
-from meshwit.peer.exec.forking.import_safety import ImportSafety
-from meshwit.peer.exec.forking.random_generators import RandomGenerators
-from meshwit.peer.exec.forking.template_choice import ProgramStart, TemplateOrder
 from meshwit.peer.exec.task_threads import THREADS
+from meshwit.peer.forking.fork_server import ForkServer, adopt_streams, send_answer
+from meshwit.peer.forking.import_inputs import ImportInputs
+from meshwit.peer.forking.import_safety import ImportSafety
+from meshwit.peer.forking.random_generators import RandomGenerators
+from meshwit.peer.forking.template_choice import ProgramStart, TemplateOrder
 from meshwit.system.mounting import launcher
 from meshwit.system.mounting.forked_launcher import ForkedLauncher
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE

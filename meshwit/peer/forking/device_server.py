@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-from meshwit.peer.exec.forking.fork_server import ForkServer, OnDemand
-from meshwit.system.process_names import name_process
+from meshwit.peer.forking.fork_server import ForkServer, OnDemand
+from meshwit.system import SYSTEM
 from meshwit.workspace.file_view.software.keeper import SoftwareKeeper
 from meshwit.workspace.file_view.software.link import SoftwareLink
 
@@ -27,5 +27,5 @@ def serve_device() -> int:
 def _keep_software(inside: socket.socket) -> None:
     assert SoftwareLink.door is not None
     SoftwareLink.door.close()
-    name_process("meshwit-mounts")
+    SYSTEM.name_process("meshwit-mounts")
     SoftwareKeeper().serve(inside)

@@ -19,7 +19,7 @@ import psutil
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.peer.exec import process_start
-from meshwit.peer.exec.forking.fork_link import ForkLink, RequestedProcess
+from meshwit.peer.forking.fork_link import ForkLink, RequestedProcess
 from meshwit.system import SYSTEM
 from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.mounting.launcher_client import build_command
@@ -32,7 +32,7 @@ FREE_SHARE_MIN: Final = 0.1
 CHECK_S: Final = 10.0
 ATTEMPTS_MAX: Final = 2
 """The servers that are asked for one process, before it starts without one."""
-WORKER_ENTRY: Final = "meshwit.peer.exec.forking.fork_server:adopt_streams"
+WORKER_ENTRY: Final = "meshwit.peer.forking.fork_server:adopt_streams"
 _VIEW_SERVER_ENTRY: Final = "meshwit.workspace.file_view.call_server:serve_view"
 _STREAMS: Final = 3
 _EXIT_POLL_S, _EXIT_S = 0.002, 2.0
@@ -186,7 +186,9 @@ def _start_launcher(process: RequestedProcess) -> None:
     (stdin, stdout, stderr), inherited = process.descriptors[:_STREAMS], process.descriptors[_STREAMS:]
     command = build_command(inherited[1])
     process.adopt(
-        subprocess.Popen(command, stdin=stdin, stdout=stdout, stderr=stderr, pass_fds=inherited, start_new_session=True)
+        subprocess.Popen(
+            command, stdin=stdin, stdout=stdout, stderr=stderr, pass_fds=inherited, **SYSTEM.python_options(os.environ)
+        )
     )
 
 

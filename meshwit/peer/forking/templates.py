@@ -16,16 +16,16 @@ import msgspec
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
-from meshwit.peer.exec.forking.fork_link import ForkLink, RequestedProcess
-from meshwit.peer.exec.forking.process_sources import WORKER_ENTRY, ProcessSources, describe_template
-from meshwit.peer.exec.forking.template_choice import FAILURES_MAX, PythonProgram, TemplateOrder
+from meshwit.peer.forking.fork_link import ForkLink, RequestedProcess
+from meshwit.peer.forking.process_sources import WORKER_ENTRY, ProcessSources, describe_template
+from meshwit.peer.forking.template_choice import FAILURES_MAX, PythonProgram, TemplateOrder
 from meshwit.workspace.file_view.call_protocol import ViewedPython
 
 TEMPLATES_MAX: Final = 4
 """Beyond this many, those without a process end, the longest unused first."""
 UNSAFE_S: Final = 3600.0
 """A module that was found unsafe is left out for this long. An upgrade may have changed it by then."""
-_MAIN: Final = "meshwit.peer.exec.forking.template_main"
+_MAIN: Final = "meshwit.peer.forking.template_main"
 
 
 @dataclass(eq=False)

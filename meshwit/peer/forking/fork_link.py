@@ -19,8 +19,8 @@ import psutil
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-from meshwit.peer.exec.forking.fork_server import MESSAGE_BYTES_MAX
 from meshwit.peer.exec.process_start import ChildProcess
+from meshwit.peer.forking.fork_server import MESSAGE_BYTES_MAX
 
 
 class RequestedProcess:

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-from meshwit.peer.exec.forking.fork_server import fork_quietly
-from meshwit.peer.exec.forking.random_generators import RandomGenerators
+from meshwit.peer.forking.fork_server import fork_quietly
+from meshwit.peer.forking.random_generators import RandomGenerators
 from meshwit.pycall.own_code import is_own_file
 from meshwit.system import SYSTEM
 
