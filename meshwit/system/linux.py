@@ -32,6 +32,7 @@ else:
 
 _desktop = lazy_module("meshwit.system.linux_desktop")
 _disk_limits = lazy_module("meshwit.system.linux_disk_limits")
+_mountinfo = lazy_module("meshwit.system.mounting.mountinfo")
 
 _LAST_ACK_MS: Final = slice(56, 60)
 """Within `struct tcp_info`."""
@@ -344,8 +345,8 @@ def _file_system(folder: Path) -> str:
     with contextlib.suppress(OSError):
         disk = os.stat(folder).st_dev
         number = f"{os.major(disk)}:{os.minor(disk)}"
-        if found := re.search(rf"(?m)^\d+ \d+ {number} .* - (\S+) ", _read(Path("/proc/self/mountinfo"))):
-            return found[1]
+        mounts = _mountinfo.parse_mountinfo(_read(Path("/proc/self/mountinfo")))
+        return next((mount.kind for mount in mounts if mount.device == number), "")
     return ""
 
 

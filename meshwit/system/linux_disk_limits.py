@@ -10,7 +10,9 @@ import shutil
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
+
+from meshwit.system.mounting.mountinfo import parse_mountinfo
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
@@ -22,18 +24,10 @@ _QuotaRecord = ctypes.c_uint64 * 9
 """A `struct dqblk` begins with the hard and the soft limit in blocks, and the usage in bytes."""
 
 
-class _Mount(NamedTuple):
-    device: str
-    folder: str
-    kind: str
-    source: str
-    options: str
-
-
 def list_free_bytes(folder: Path, mountinfo: str) -> Iterator[int]:
     """Yield the room that each such limit leaves in a folder, given `/proc/self/mountinfo`. Raises OSError."""
     status = folder.stat()
-    mounts = _parse_mounts(mountinfo)
+    mounts = parse_mountinfo(mountinfo)
     device = f"{os.major(status.st_dev)}:{os.minor(status.st_dev)}"
     disk = next((mount for mount in mounts if mount.device == device), None)
     if disk is None:
@@ -42,11 +36,11 @@ def list_free_bytes(folder: Path, mountinfo: str) -> Iterator[int]:
         yield from _read_quota(_GET_USER_QUOTA, disk.source, os.geteuid())
         yield from _read_quota(_GET_GROUP_QUOTA, disk.source, status.st_gid)
     # The root of WSL 2 is a growing image file. Linux cannot see on which drive, so this assumes the default one.
-    if any(mount.folder == "/" and mount.device == device for mount in mounts):
+    if any(mount.point == "/" and mount.device == device for mount in mounts):
         for mount in mounts:
             if mount.kind == "9p" and re.search(r"aname=drvfs;path=C:\\?(;|$)", mount.options):
                 with contextlib.suppress(OSError):
-                    yield shutil.disk_usage(mount.folder).free
+                    yield shutil.disk_usage(mount.point).free
 
 
 def _read_quota(command: int, device: str, owner: int) -> list[int]:
@@ -57,12 +51,3 @@ def _read_quota(command: int, device: str, owner: int) -> list[int]:
         return []
     hard, soft, used = record[:3]
     return [max(0, limit * _QUOTA_BLOCK_BYTES - used) for limit in (hard, soft) if limit]
-
-
-def _parse_mounts(mountinfo: str) -> list[_Mount]:
-    lines = re.findall(r"(?m)^\d+ \d+ (\S+) \S+ (\S+) .*? - (\S+) (\S+) (.*)$", mountinfo)
-    return [_Mount(*map(_unescape, fields)) for fields in lines]
-
-
-def _unescape(field: str) -> str:
-    return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), field)

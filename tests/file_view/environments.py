@@ -25,10 +25,10 @@ class DebugLog:
     """The log of a device that was started with `MESHWIT_DEBUG`."""
 
     def __init__(self, device):
-        (self._file,) = device.user_home.rglob(DEBUG_LOG)
+        self._file = device.home / DEBUG_LOG
 
     def clear(self):
-        self._file.write_bytes(b"")
+        self._file.unlink(missing_ok=True)
 
     def find(self, pattern):
         """Return the messages that begin with a pattern."""

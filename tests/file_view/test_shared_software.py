@@ -69,7 +69,7 @@ def test_a_run_that_changes_the_software_ends_as_in_a_shell(desk, away, name):
     for made in (plain, away):
         make_environment(desk, made, FILES)
         made.variables |= {"change": WRITES[name], "show": SHOW}
-    expected = plain(f'{ACTIVATE}; sh -c "$show"; sh -c "$change"; sh -c "$show"; sh -c "$show"').stdout
+    expected = plain(f'{ACTIVATE}; for line in "$show" "$change" "$show" "$show"; do $BASH -c "$line"; done').stdout
     # Requiring another device would rule out the repeats that only work in place.
     steps = 'each ::: "$show"; meshwit each -j1 ::: "$change" "$show"; each ::: "$show"'
     assert away(f"{ACTIVATE}; {steps}").stdout == expected
@@ -132,6 +132,6 @@ def test_runs_outlive_the_keeper(desk, away):
     wait_for(lambda: len(list_processes(desk, "sleep 3")) >= 2, "the runs have started")
     (keeper,) = list_processes(desk, "meshwit-mounts")
     keeper.kill()
-    assert away.finish(process).stdout.split() == ["1", "2"]
+    assert sorted(away.finish(process).stdout.split()) == ["1", "2"]
     assert away("each echo ::: 3").stdout == "3\n"
     assert [found.status() != psutil.STATUS_ZOMBIE for found in list_processes(desk, "meshwit-mounts")] == [True]

@@ -19,7 +19,10 @@ SLOTS = 16
 NOTE_IMPORTER = """
 import os, sys
 sys.importers = {}
-sys.addaudithook(lambda event, details: event == "import" and sys.importers.setdefault(details[0], os.getpid()))
+class Finder:
+    def find_spec(name, *_):
+        sys.importers.setdefault(name, os.getpid())
+sys.meta_path.insert(0, Finder)
 """
 """Lets a process tell which one has imported a module, without asking meshwit."""
 PROGRAM = """
@@ -77,7 +80,7 @@ class Programs:
     def is_forked(self, module, head="", **options):
         """Whether the processes have a module from a template."""
         head = head or f"import {module}"
-        return self.agree(head, f"{module} and sys.importers.get('{module}') != os.getpid()", **options)
+        return self.agree(head, f"{module} and sys.importers['{module}'] != os.getpid()", **options)
 
 
 @pytest.fixture(params=["not home", "home"])
@@ -160,7 +163,7 @@ UNSAFE = {
     "descriptor": "file = open(__file__)",
     "process": "import subprocess; child = subprocess.Popen(['sleep', '20'], stdout=-3, stderr=-3)",
     "generator": "import os, random; generator = random.Random(os.getpid())",
-    "crash": "import os, traceback; 'template_main' in str(traceback.format_stack()) and os._exit(1)",
+    "crash": "import os, traceback; any('forking' in at.filename for at in traceback.extract_stack()) and os._exit(1)",
 }
 
 

@@ -73,7 +73,7 @@ class ScriptRun(NamedTuple):
             given = self.named.values() or (self.values if isinstance(self.values, list | tuple) else [self.values])
             values = ["" if each is None else text_of(each) for each in given]
             if folder.system.name == "windows":
-                values = [_with_slashes(value, folder.folder) for value in values]
+                values = [_respell_existing(value, folder.folder) for value in values]
             parse = partial(Template, names=list(self.named), system=folder.system.name)
             command += "" if parse(command).has_fields else " {}"
             command = parse(command).command(Inputs(values))
@@ -90,7 +90,7 @@ class ScriptRun(NamedTuple):
         return command, values, options
 
 
-def _with_slashes(value: str, folder: Path) -> str:
+def _respell_existing(value: str, folder: Path) -> str:
     """Write the path of an existing file with `/`, which every system accepts."""
     slashed = value.replace("\\", "/")
     return slashed if slashed != value and os.path.lexists(folder / slashed) else value

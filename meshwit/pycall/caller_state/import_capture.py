@@ -25,6 +25,7 @@ SOURCE_BYTES_MAX: Final = 1 << 20
 _CHANGING_METHODS: Final = frozenset({"update", "setdefault", "pop", "clear", "__setitem__"})
 _CHANGING_NAMES: Final = frozenset({"putenv", "unsetenv", "load_dotenv"})
 _FUNCTIONS: Final = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+_OF_EVERY_PROCESS: Final = "sitecustomize", "usercustomize"
 _APPLIED_FIRST: Final = frozenset({"environ", "path"})
 """A template has the caller's variables and module path."""
 
@@ -49,7 +50,7 @@ def describe_imports(
     """Describe this caller, given the source of each of its own modules, and its pickled initializer."""
     modules = sys.modules.copy()
     main = _analyze("\n".join(map(_as_text, list_main_sources())))
-    facts = {name: _analyze(source) for name, source in own.items()}
+    facts = {name: _analyze(source) for name, source in own.items() if name not in _OF_EVERY_PROCESS}
     changes_variables = any(found.changes_variables for found in (main, *facts.values()))
     in_initializer = list_names([initializer])
     if initializer and (changes_variables or not in_initializer.isdisjoint({"environ", *_CHANGING_NAMES})):

@@ -9,12 +9,12 @@ from __future__ import annotations
 import contextlib
 import glob
 import os
-import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.system import SYSTEM, known_tools
+from meshwit.system.mounting.mountinfo import parse_mountinfo
 
 ROOT: Final = b"/"
 _EXAMINED_FOLDERS_MAX: Final = 1000
@@ -34,14 +34,15 @@ class _MountTable:
     """The mounts of one process. Raises OSError."""
 
     def __init__(self, text: bytes) -> None:
-        lines = [line.split(b" ") for line in text.splitlines()]
-        numbers = {fields[0] for fields in lines}
+        lines = parse_mountinfo(os.fsdecode(text))
+        numbers = {line.number for line in lines}
         self._mounts: dict[tuple[bytes, bytes], _Mount] = {}
-        for number, parent, device, inner, point, *rest in lines:
-            kind, _, options = rest[rest.index(b"-") + 1 :]
+        for line in lines:
             # Each mount of an overlay has its own device number, but the same layers give the same files.
-            mount = _Mount(number, kind, options if kind == b"overlay" else device, _unescape(inner))
-            self._mounts[parent if parent in numbers and parent != number else b"", _unescape(point)] = mount
+            source = line.options if line.kind == "overlay" else line.device
+            parent = line.parent if line.parent in numbers and line.parent != line.number else ""
+            mount = _Mount(*map(os.fsencode, (line.number, line.kind, source, line.inner)))
+            self._mounts[os.fsencode(parent), os.fsencode(line.point)] = mount
         self.points = {point for _, point in self._mounts}
 
     def find_mount(self, path: bytes) -> tuple[_Mount, bytes]:
@@ -127,7 +128,3 @@ def _is_usable(point: bytes, points: set[bytes]) -> bool:
             return True
         folders[:] = [name for name in folders if os.path.join(parent, name) not in points]
     return False
-
-
-def _unescape(field: bytes) -> bytes:
-    return re.sub(rb"\\([0-3][0-7]{2})", lambda found: bytes([int(found[1], 8)]), field)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-import stat
 import sys
 import threading
 import time
 import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -170,10 +170,11 @@ class MountedView:
         bound = self._write_generated() | shape.paths.bound
         if shape.binds_libraries:
             bound |= {path: path for path in shape.libraries if os.path.isdir(path) and not os.path.islink(path)}
-        binds = sorted((self._resolve(target), source) for target, source in bound.items())
+        resolve = partial(_resolve_parents, read_link=self._read_callers_link)
+        binds = sorted((resolve(target), source) for target, source in bound.items())
         # A bind mount brings along all that is below it.
         binds = [bind for bind in binds if not any(bind[0].startswith(other + b"/") for other, _ in binds)]
-        withheld = frozenset(map(self._resolve, shape.paths.withheld))
+        withheld = frozenset(map(resolve, shape.paths.withheld))
         mount_points = {target: os.path.isdir(source) for target, source in binds}
         hidden = withheld.union(shape.paths.hidden)
         with contextlib.ExitStack() as unserved:
@@ -250,26 +251,20 @@ class MountedView:
             files[path] = os.fsencode(file)
         return files
 
-    def _resolve(self, path: bytes) -> bytes:
-        """Follow the caller's links in the parents of a path."""
-        *waiting, last = path.strip(b"/").split(b"/")
-        resolved, links = b"/", 0
-        while waiting:
-            following = os.path.normpath(os.path.join(resolved, waiting.pop(0)))
-            status = None
-            try:
-                status = self._source.status(following)
-            except OSError:
-                pass
-            except ViewFaultError as error:  # only a task that goes there needs a private folder
-                if error.fault.kind is not ViewFaultKind.PRIVATE:
-                    raise
-            if status and stat.S_ISLNK(status.mode) and (links := links + 1) <= _LINKS_MAX:
-                waiting[:0] = filter(None, status.target.split(b"/"))
-                resolved = b"/" if status.target.startswith(b"/") else resolved
-            else:
-                resolved = following
-        return join_path(resolved, last)
+    def _read_callers_link(self, path: bytes) -> bytes:
+        """Return the target of a symbolic link; empty for any other path."""
+        try:
+            return status.target if (status := self._source.status(path)) else b""
+        except OSError:
+            return b""
+        except ViewFaultError as error:  # only a task that goes there needs a private folder
+            if error.fault.kind is not ViewFaultKind.PRIVATE:
+                raise
+            return b""
+
+    def _read_link(self, path: bytes) -> bytes:
+        """The same, as the task sees it."""
+        return node.target if (node := self._layer.find_known(path)) else self._read_callers_link(path)
 
     def _serve(self, device: int) -> None:
         try:
@@ -324,7 +319,7 @@ class MountedView:
         assert self.software is not None
         try:
             with self._lock:
-                old, new = (os.path.normpath(self._resolve(path)) for path in (old, new))
+                old, new = (os.path.normpath(_resolve_parents(path, self._read_link)) for path in (old, new))
             self.software.check_move(old, new)
         except ViewFaultError as error:
             self._note_error(error)
@@ -540,3 +535,17 @@ class MountedView:
             error = ViewFaultError(ViewFaultKind.UNSUPPORTED, f"met an error in its view ({error!r})")
         self._layer.record.fail(error.fault)
         self.on_fault()
+
+
+def _resolve_parents(path: bytes, read_link: Callable[[bytes], bytes]) -> bytes:
+    """Follow the links in the parents of an absolute path."""
+    *waiting, last = path.strip(b"/").split(b"/")
+    resolved, links = b"/", 0
+    while waiting:
+        following = os.path.normpath(os.path.join(resolved, waiting.pop(0)))
+        if (target := read_link(following)) and (links := links + 1) <= _LINKS_MAX:
+            waiting[:0] = filter(None, target.split(b"/"))
+            resolved = b"/" if target.startswith(b"/") else resolved
+        else:
+            resolved = following
+    return join_path(resolved, last)

@@ -107,6 +107,15 @@ class WriteLayer:
             node.parent, node.name = folder, name
         return node
 
+    def find_known(self, path: bytes) -> ViewNode | None:
+        """Return the node at a path without links, if the task has made it or looked it up. This is not observed."""
+        node: ViewNode | None = self.root
+        for name in filter(None, path.split(b"/")):
+            if node is not None:
+                is_own = name in node.children or not node.origin
+                node = node.children.get(name) if is_own else self._unchanged.get(join_path(node.origin, name))
+        return node
+
     def _find_callers(self, folder: ViewNode, path: bytes) -> ViewNode | None:
         """Return the node for the caller's version of a path, which is the same node while that version lasts."""
         is_system = path in SYSTEM_FOLDERS or (folder.is_system and path != self.rules.exempt)
