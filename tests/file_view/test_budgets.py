@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 import shutil
 import signal
 import subprocess
+import sys
 from typing import NamedTuple
 
 import psutil
@@ -71,8 +73,9 @@ def is_traced(pid, tracer):
 
 def measure(desk, shell, line):
     """Run a line twice on new files, and return what the second time has cost."""
+    shell.variables["PATH"] = f"{os.path.dirname(sys.executable)}:/usr/bin:/bin"  # each further folder is a lookup
     log, of_peers = DebugLog(desk.devices[1]), desk.base / "peers.trace"
-    renew = f"rm -rf in out; mkdir in out; for n in $(seq {TASKS}); do seq $n $RANDOM | head -9 > in/$n; echo 1 >> in/$n; done"
+    renew = f"rm -rf in out; mkdir in out; for n in $(seq {TASKS}); do seq $n $((n + 9)) > in/$n; done"
     shell(f"{renew}; {line}; {renew}")
     log.clear()
     with trace_peers(desk, of_peers):
@@ -90,17 +93,16 @@ def measure(desk, shell, line):
 
 
 def check(costs, budget):
-    print(costs)
     assert [name for name, cost, most in zip(Costs._fields, costs, budget, strict=True) if cost > most] == [], costs
 
 
 def test_a_warm_run(desk):
     line = f"meshwit each --requires 'not home' 'sort -n in/{{}} | gzip > out/{{}}' ::: $(seq {TASKS})"
-    check(measure(desk, desk.shell("runs"), line), Costs(requests=20, queries=2.5, syncs=3, interpreters=0))
+    check(measure(desk, desk.shell("runs"), line), Costs(requests=28, queries=5.5, syncs=6, interpreters=0))
 
 
 def test_a_warm_call(desk):
     shell = desk.shell("calls")
     (shell.folder / "program.py").write_text(PROGRAM)
     line = f"python program.py $(seq {TASKS})"
-    check(measure(desk, shell, line), Costs(requests=30, queries=4, syncs=3, interpreters=0))
+    check(measure(desk, shell, line), Costs(requests=22, queries=7.5, syncs=6, interpreters=0))

@@ -31,6 +31,8 @@ WRITES = {
     "link out": f"ln {TABLE} env.table 2> /dev/null; true",
     "through a link": f"ln -s {PACKAGES} p; echo 1 > t; python -c \"import os; os.rename('t', 'p/t.py')\"; rm p",
     "rename the whole": "mv env env2 2> /dev/null; cp -a env2 env; true",
+    "permissions": "for p in /usr /bin/sh /etc/shadow /usr/bin/../lib env env/bin/python env/pyvenv.cfg; "
+    "do for t in r w x; do test -$t $p; echo $p $t $?; /usr/bin/test -$t $p; echo $?; done; done",
     "system": "touch /usr/share/new 2>&1; echo x 2>&1 >> /etc/passwd; cat /etc/sudoers.d/* /etc/.pwd.lock; true",
 }
 

@@ -17,6 +17,7 @@ from types import ModuleType
 from typing import Final, NamedTuple
 
 from meshwit.pycall.caller_state.main_imports import list_main_sources
+from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.pycall.pickling.package_versions import is_installed_module
 from meshwit.pycall.program_imports import ProgramImports, list_names, name_package
 
@@ -88,7 +89,7 @@ def _list_installed(modules: Mapping[str, ModuleType], excluded: set[str], assig
         name for name in names if issubclass(type(modules[name]), ModuleType) and "__file__" in vars(modules[name])
     }
     packages = {name for name in plain if "." not in name and is_installed_module(modules[name])}
-    packages -= {"meshwit", "__main__", "__mp_main__", *excluded}
+    packages -= {"meshwit", "cloudpickle", *MAIN_MODULES, *excluded}  # every worker process has the first two
     return (name for name in names if name in plain and name_package(name) in packages)
 
 

@@ -84,7 +84,10 @@ class _Opcode(enum.IntEnum):
 
 
 class NodeAttributes(NamedTuple):
-    """What `stat` shows of a node. The kernel caches it, unless it `is_watched`."""
+    """What `stat` shows of a node. The kernel caches it, unless it `is_watched`.
+
+    If it `is_foreign`, it has an owner and a group that the namespace does not know.
+    """
 
     node: int
     inode: int
@@ -96,6 +99,7 @@ class NodeAttributes(NamedTuple):
     modified_ns: int
     changed_ns: int
     is_watched: bool = False
+    is_foreign: bool = False
 
 
 class OpenedFile(NamedTuple):
@@ -163,7 +167,7 @@ def take_names(records: list[bytes], offset: int, size: int) -> bytes:
 
 
 class FuseConnection:
-    """Answers the requests for one mount, in which every file belongs to `user` and `group`.
+    """Answers the requests for one mount, whose files belong to the user and group of `owner`.
 
     Args:
         lock: held during each request.
@@ -277,7 +281,9 @@ class FuseConnection:
         modified_s, modified_ns = divmod(node.modified_ns, 10**9)
         changed_s, changed_ns = divmod(node.changed_ns, 10**9)
         times = accessed_s, modified_s, changed_s, accessed_ns, modified_ns, changed_ns
-        return _ATTRIBUTES.pack(node.inode, node.size, node.blocks, *times, node.mode, node.names, *self._owner)
+        user, group = self._owner
+        owner = (user + 1, group + 1) if node.is_foreign else self._owner
+        return _ATTRIBUTES.pack(node.inode, node.size, node.blocks, *times, node.mode, node.names, *owner)
 
     def _pack_entry(self, node: NodeAttributes) -> bytes:
         entry_s = _FOREVER_S if self._files.entry_s is None else self._files.entry_s

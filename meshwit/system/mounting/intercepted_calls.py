@@ -10,12 +10,12 @@ import os
 import select
 import struct
 import sys
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-from meshwit.system.mounting.launcher import CONNECT, MOVES, PTRACE_TRACEME
+from meshwit.system.mounting.launcher import ACCESSES, CONNECT, MOVES, PTRACE_TRACEME
 from meshwit.system.mounting.local_services import TcpServer, read_server
 
 _REQUEST: Final = struct.Struct("=QI4xi12x4Q16x")
@@ -26,20 +26,24 @@ _AT_FDCWD: Final = -100
 _PATH_BYTES_MAX: Final = 4096
 
 
-def answer_calls(
-    notifications: int,
-    is_allowed: Callable[[TcpServer], bool],
-    release: Callable[[int], None],
-    note_move: Callable[[bytes, bytes], None],
-) -> None:
-    """Serve a descriptor until no process is left, and close it.
+class CallHandlers(NamedTuple):
+    """What to do about each kind of call. Paths are absolute.
 
-    Args:
-        is_allowed: decides whether a program may connect to a server.
+    Attributes:
+        may_connect: decides whether a program may connect to a server.
         release: frees a process that a program is about to trace, since a process can have only one tracer.
         note_move: receives the old and the new path before a program renames a file or links to it.
+        may_write: False if a program must be told that a path is not writable, whatever the kernel would say.
     """
-    connect, (plain_moves, relative_moves) = CONNECT[os.uname().machine], MOVES[os.uname().machine]
+
+    may_connect: Callable[[TcpServer], bool]
+    release: Callable[[int], None]
+    note_move: Callable[[bytes, bytes], None]
+    may_write: Callable[[bytes], bool]
+
+
+def answer_calls(notifications: int, handlers: CallHandlers) -> None:
+    """Serve a descriptor until no process is left, and close it."""
     poll = select.poll()
     poll.register(notifications, select.POLLIN)
     with open(notifications, "rb", buffering=0):
@@ -47,18 +51,30 @@ def answer_calls(
         while poll.poll()[0][1] == select.POLLIN:
             with contextlib.suppress(OSError):  # the call was interrupted
                 fcntl.ioctl(notifications, _RECEIVE, request := bytearray(_REQUEST.size))
-                key, thread, call, first, second, third, fourth = _REQUEST.unpack(request)
-                verdict = 0, _CONTINUE
+                key, thread, call, *arguments = _REQUEST.unpack(request)
+                error = 0
                 with contextlib.suppress(OSError, OverflowError):  # the kernel reports a bad argument itself
-                    if call in plain_moves:
-                        note_move(_read_path(thread, _AT_FDCWD, first), _read_path(thread, _AT_FDCWD, second))
-                    elif call in relative_moves:
-                        note_move(_read_path(thread, first, second), _read_path(thread, third, fourth))
-                    elif call != connect:
-                        release(thread if _as_int(first) == PTRACE_TRACEME else second)
-                    elif (server := read_server(thread, _as_int(first), second)) and not is_allowed(server):
-                        verdict = -errno.ECONNREFUSED, 0
-                fcntl.ioctl(notifications, _SEND, _RESPONSE.pack(key, 0, *verdict))
+                    error = _judge(handlers, thread, call, arguments)
+                fcntl.ioctl(notifications, _SEND, _RESPONSE.pack(key, 0, -error, 0 if error else _CONTINUE))
+
+
+def _judge(handlers: CallHandlers, thread: int, call: int, arguments: Sequence[int]) -> int:
+    """Return the error with which a call fails, or 0 to let the kernel perform it."""
+    machine, (first, second, third, fourth) = os.uname().machine, arguments
+    plain_moves, relative_moves = MOVES[machine]
+    if call == CONNECT[machine]:
+        server = read_server(thread, _as_int(first), second)
+        return errno.ECONNREFUSED if server and not handlers.may_connect(server) else 0
+    if place := ACCESSES[machine].get(call):
+        path = _read_path(thread, first if place > 1 else _AT_FDCWD, arguments[place - 1])
+        return 0 if handlers.may_write(path) else errno.EACCES
+    if call in plain_moves:
+        handlers.note_move(_read_path(thread, _AT_FDCWD, first), _read_path(thread, _AT_FDCWD, second))
+    elif call in relative_moves:
+        handlers.note_move(_read_path(thread, first, second), _read_path(thread, third, fourth))
+    else:
+        handlers.release(thread if _as_int(first) == PTRACE_TRACEME else second)
+    return 0
 
 
 def _read_path(thread: int, folder: int, address: int) -> bytes:

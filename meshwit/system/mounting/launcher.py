@@ -6,13 +6,14 @@ library, which also makes it start quickly.
 
 It obeys the process at the other end of a socket, which serves the mount:
 
-    ("mount", user, group, folder)              -> ("mounted",), with the descriptor of /dev/fuse
+    ("mount", user, group, folder, checks_modes)
+                                                -> ("mounted",), with the descriptor of /dev/fuse
     ("clone", path)                             -> ("cloned",), with a descriptor of that folder of the mount
     ("examine", paths)                          -> ("examined",), once the kernel has their attributes
     ("attach", target), with such a descriptor  -> ("attached",)
     ("enter", [(source, target), ...])          -> ("entered",)
     ("cover", folder, lower, kept)              -> ("covered",), with a descriptor; see `LauncherLink.cover`
-    ("intercept", connections, moves)           -> ("intercepting",), with a descriptor for `intercepted_calls`
+    ("intercept", connections, changes)         -> ("intercepting",), with a descriptor for `intercepted_calls`
     ("watch", whether)                          -> ("watching",); see `_watch`
     ("spawn", arguments, folder, variables, umask), with descriptors
                                                 -> ("started", pid), then ("ended", code, has_descendants, has_sigill)
@@ -54,6 +55,8 @@ _PIVOT_ROOT = {"x86_64": 155, "aarch64": 41, "riscv64": 41, "ppc64le": 203, "arm
 CONNECT = {"x86_64": 42, "aarch64": 203}
 MOVES = {"x86_64": ((82, 86), (264, 265, 316)), "aarch64": ((), (37, 38, 276))}
 """The numbers of `rename` and `link`, and of their variants that take folder descriptors."""
+ACCESSES = {"x86_64": {21: 1, 269: 2, 439: 2}, "aarch64": {48: 2, 439: 2}}
+"""The numbers of `access` and its variants, each with the place of its mode among the arguments."""
 _OPEN_TREE, _MOVE_MOUNT, _AT_FDCWD, _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 428, 429, -100, 1, 4
 """These calls have the same numbers on all processors, and exist from Linux 5.2 on."""
 _SECCOMP = {"x86_64": (317, 101, 0xC000003E), "aarch64": (277, 117, 0xC00000B7)}
@@ -138,7 +141,7 @@ class ViewLauncher:
         if reply:
             send_message(self._channel, reply)
 
-    def _mount(self, user: int, group: int, folder: bytes) -> None:
+    def _mount(self, user: int, group: int, folder: bytes, checks_modes: bool) -> None:
         # Without privileges, a process may map only its own ids, and its group only after denying `setgroups`.
         maps = {"setgroups": "deny", "uid_map": f"{user} {os.geteuid()} 1", "gid_map": f"{group} {os.getegid()} 1"}
         _call("unshare", _CLONE_NEWUSER | _CLONE_NEWNS)
@@ -147,6 +150,7 @@ class ViewLauncher:
                 file.write(text.encode())
         with open("/dev/fuse", "r+b", buffering=0) as device:  # it must be opened within the namespace
             options = f"fd={device.fileno()},rootmode=40000,user_id={user},group_id={group}".encode()
+            options += b",default_permissions" if checks_modes else b""
             _call("mount", b"meshwit", folder, b"fuse.meshwit", ctypes.c_ulong(_MS_NOSUID_NODEV), options)
             self._folder = folder
             send_message(self._channel, ("mounted",), [device.fileno()])
@@ -215,16 +219,14 @@ class ViewLauncher:
             mounts.pop_all()
             send_message(self._channel, ("covered",), [written])
 
-    def _intercept(self, connections: bool, moves: bool) -> None:
+    def _intercept(self, connections: bool, changes: bool) -> None:
         """Have the calls of `_build_filter` wait for the server. Before Linux 5.5, it could not let one continue."""
         system = os.uname()
         version = [int(part) for part in system.release.replace("-", ".").split(".")[:2] if part.isdigit()]
         if system.machine not in _SECCOMP or version < [5, 5]:
             raise OSError(errno.ENOSYS, "")
         seccomp = _SECCOMP[system.machine][0]
-        calls = [CONNECT[system.machine]] if connections else []
-        calls += [number for numbers in MOVES[system.machine] for number in numbers] if moves else []
-        steps = _build_filter(system.machine, calls, is_watching=self._is_watching)
+        steps = _build_filter(system.machine, connections, changes, is_watching=self._is_watching)
         code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
         set_filter, with_listener_at_full_speed = 1, 12
         program = struct.pack("HP", len(steps), ctypes.addressof(code))
@@ -306,18 +308,27 @@ class ViewLauncher:
         return ("cleared",)
 
 
-def _build_filter(machine: str, calls: Sequence[int], *, is_watching: bool) -> list[tuple[int, int, int, int]]:
-    """Build a BPF program that selects these calls, and while programs are traced, those that begin another trace.
+def _build_filter(
+    machine: str, connections: bool, changes: bool, *, is_watching: bool
+) -> list[tuple[int, int, int, int]]:
+    """Build a BPF program that selects the calls which wait for the server.
+
+    The `changes` are those that move a file, or ask whether it is writable. While programs are traced, the calls that
+    begin another trace are selected too.
 
     A step is an operation, the steps to skip if its test holds, those to skip otherwise, and an operand.
     """
     _, ptrace, arch = _SECCOMP[machine]
-    load, compare = 0x20, 0x15
+    load, compare, test_bits = 0x20, 0x15, 0x45
     number_at, arch_at, first_argument_at = 0, 4, 16
     notify, allow = (6, 0, 0, 0x7FC00000), (6, 0, 0, 0x7FFF0000)
     steps = [(load, 0, 0, arch_at), (compare, 1, 0, arch), allow, (load, 0, 0, number_at)]
-    for number in calls:
+    plain_moves, relative_moves = MOVES[machine]
+    for number in (*([CONNECT[machine]] if connections else ()), *((*plain_moves, *relative_moves) if changes else ())):
         steps += [(compare, 0, 1, number), notify]
+    for number, place in ACCESSES[machine].items() if changes else ():
+        steps += [(compare, 0, 4, number), (load, 0, 0, first_argument_at + 8 * place), (test_bits, 0, 1, os.W_OK)]
+        steps += [notify, allow]
     if is_watching:
         steps += [(compare, 1, 0, ptrace), allow, (load, 0, 0, first_argument_at)]
         for request in (PTRACE_TRACEME, _PTRACE_ATTACH, _PTRACE_SEIZE):

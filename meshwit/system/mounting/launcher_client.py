@@ -108,9 +108,12 @@ class LauncherLink:
                 self._process.kill()
                 self._process.wait()
 
-    def mount(self, user: int, group: int, folder: Path) -> int:
-        """Mount on an empty folder, and return the descriptor that serves the mount."""
-        return self._request(("mount", user, group, self._locate(os.fsencode(folder))))[1][0]
+    def mount(self, user: int, group: int, folder: Path, *, checks_modes: bool = False) -> int:
+        """Mount on an empty folder, and return the descriptor that serves the mount.
+
+        If the kernel `checks_modes`, it decides on permissions by the attributes of each file, without a request.
+        """
+        return self._request(("mount", user, group, self._locate(os.fsencode(folder)), checks_modes))[1][0]
 
     def clone(self, folder: bytes) -> int:
         """Return a descriptor of a folder of the mount, which one other launcher can `attach`."""
@@ -136,9 +139,9 @@ class LauncherLink:
         """Replace a folder, but for the `kept` paths in it, by a tmpfs over `lower`. Returns the tmpfs's descriptor."""
         return self._request(("cover", folder, lower, list(kept)))[1][0]
 
-    def intercept_calls(self, *, connections: bool = True, moves: bool = False) -> int:
+    def intercept_calls(self, *, connections: bool = True, changes: bool = False) -> int:
         """Return a descriptor that `answer_calls` must serve from now on. Call it after `watch_instructions`."""
-        return self._request(("intercept", connections, moves))[1][0]
+        return self._request(("intercept", connections, changes))[1][0]
 
     def watch_instructions(self, *, is_needed: bool) -> None:
         """Set whether `has_sigill` covers all processes of further programs, by tracing them."""

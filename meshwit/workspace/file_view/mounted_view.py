@@ -19,7 +19,7 @@ from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import SHARED_MEMORY, SYSTEM_FOLDERS, DevicePaths
 from meshwit.system.mounting.fuse import FuseConnection
-from meshwit.system.mounting.intercepted_calls import answer_calls
+from meshwit.system.mounting.intercepted_calls import CallHandlers, answer_calls
 from meshwit.system.mounting.launcher_client import LauncherLink
 from meshwit.system.mounting.local_services import TcpServer, find_listener
 from meshwit.system.mounting.request_log import log_requests
@@ -42,7 +42,7 @@ from meshwit.workspace.file_view.tracing_filesystem import NOT_TRACED, TracingFi
 from meshwit.workspace.file_view.write_layer import LayerRules, WriteLayer
 from meshwit.workspace.input_trace import InputTrace
 from meshwit.workspace.interrupted_runs import WrittenNames, make_private_folder
-from meshwit.workspace.observations import Dependence, TaskObservations, ViewFault, ViewFaultKind
+from meshwit.workspace.observations import MAY_WRITE, Dependence, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import NO_ROOTS, PathKind, PathKinds, PathRoots, name_database
 from meshwit.workspace.paths import display_path, is_shared_library, remove_tree
 
@@ -176,7 +176,7 @@ class MountedView:
         binds = [bind for bind in binds if not any(bind[0].startswith(other + b"/") for other, _ in binds)]
         withheld = frozenset(map(resolve, shape.paths.withheld))
         mount_points = {target: os.path.isdir(source) for target, source in binds}
-        hidden = withheld.union(shape.paths.hidden)
+        hidden, self._bound = withheld.union(shape.paths.hidden), list(mount_points)
         with contextlib.ExitStack() as unserved:
             # The software mount knows a view by its namespace, which exists from here on.
             device = self.launcher.mount(shape.user, shape.group, self.private / "mount")
@@ -306,12 +306,15 @@ class MountedView:
             return True
 
         try:
-            notifications = self.launcher.intercept_calls(connections=bool(check), moves=bool(self.software))
+            notifications = self.launcher.intercept_calls(connections=bool(check), changes=bool(self.software))
         except OSError as reason:
             if self.software:
                 raise NoSharingError(reason) from None
             return
-        arguments = notifications, is_allowed, self.launcher.release_process, self._check_move
+        arguments = (
+            notifications,
+            CallHandlers(is_allowed, self.launcher.release_process, self._check_move, self._may_write),
+        )
         threading.Thread(target=answer_calls, args=arguments, name="meshwit-calls", daemon=True).start()
         self.intercepts_calls = True
 
@@ -323,6 +326,20 @@ class MountedView:
             self.software.check_move(old, new)
         except ViewFaultError as error:
             self._note_error(error)
+
+    def _may_write(self, path: bytes) -> bool:
+        """The kernel would say that all shared software is writable, since it appears as the caller's own."""
+        assert self.software is not None
+        try:
+            with self._lock:
+                path = os.path.dirname(_resolve_parents(path + b"/.", self._read_link))
+                is_shared = any(is_within(path, folder) for folder in self.software.folders)
+                is_bound = any(is_within(path, point) for point in self._bound)
+                status = self._source.status(path) if is_shared and not is_bound else None
+        except ViewFaultError as error:
+            self._note_error(error)
+            return True
+        return status is None or bool(status.rights & MAY_WRITE)
 
     def guard_shared_memory(self) -> None:
         """Where the kernel allows, and unless the job has declared it local, replace `/dev/shm`."""

@@ -199,6 +199,8 @@ class SoftwareFilesystem:
             accessed_ns=found.modified_ns if status.accessed_ns is None else status.accessed_ns,
             modified_ns=found.modified_ns,
             changed_ns=status.changed_ns,
+            # The kernel judges by the mode. For what the caller may not read or enter, it must use the bits for others.
+            is_foreign=bool(found.mode >> 6 & (MAY_READ | MAY_ENTER) & ~self._rights(found) and not found.target),
         )
 
     def check_access(self, node: int, mask: int) -> None:

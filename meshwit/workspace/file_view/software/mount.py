@@ -105,7 +105,7 @@ class SoftwareMount:
             stack.callback(remove_tree, self._private)
             (self._private / "mount").mkdir()
             self._holder = stack.enter_context(contextlib.closing(LauncherLink.start()))
-            device = self._holder.mount(shape.user, shape.group, self._private / "mount")
+            device = self._holder.mount(shape.user, shape.group, self._private / "mount", checks_modes=True)
             stack.pop_all()
         self._files = SoftwareFilesystem(self._source, shape, self._private, self)
         if IS_DEBUGGING:
