@@ -17,10 +17,10 @@ from meshwit.pycall.program_imports import ProgramImports
 from meshwit.workspace.file_view.call_protocol import ViewedPython
 
 if TYPE_CHECKING:
-    from meshwit.peer.forking import templates
+    from meshwit.peer.forking import process_templates
     from meshwit.peer.forking.process_sources import ProcessSources
 else:
-    templates = lazy_module("meshwit.peer.forking.templates")
+    process_templates = lazy_module("meshwit.peer.forking.process_templates")
 
 
 class StepTemplates:
@@ -32,7 +32,7 @@ class StepTemplates:
     """
 
     def __init__(self, sources: ProcessSources | None, scratch: str) -> None:
-        self._templates = templates.Templates(sources, scratch) if sources else None
+        self._templates = process_templates.ProcessTemplates(sources, scratch) if sources else None
         self._programs: dict[int, PythonProgram] = {}
 
     def open_at_home(self, number: int, opened: OpenStep) -> None:

@@ -38,7 +38,7 @@ class _Template:
     is_explained: bool = False
 
 
-class Templates:
+class ProcessTemplates:
     """Use it on the loop of its sources.
 
     Args:
