@@ -104,14 +104,15 @@ class ForkLink:
 
     Attributes:
         process: the server's.
-        is_usable: it may still take requests.
+        is_usable: it has refused nothing, and has not ended. Otherwise it ends once it has no process.
         is_ready: it has finished its imports.
-        on_answer: receives ("outdated", what has changed), and the messages that this class does not know.
+        has_failed: it has ended by itself, or could not fork.
+        on_answer: receives refusals, and the messages that this class does not know.
     """
 
     def __init__(self, channel: socket.socket, process: ChildProcess) -> None:
         self.process = process
-        self.is_usable, self.is_ready = True, False
+        self.is_usable, self.is_ready, self.has_failed = True, False, False
         self.on_answer: Callable[[tuple[Any, ...]], None] = lambda _: None
         self._channel, self._loop = channel, asyncio.get_running_loop()
         self._serials = itertools.count()
@@ -177,6 +178,7 @@ class ForkLink:
             if data:
                 self._take(marshal.loads(data))
             else:
+                self.has_failed = True
                 self.close()
 
     def _take(self, answer: tuple[Any, ...]) -> None:
@@ -197,10 +199,9 @@ class ForkLink:
             case ("ended", pid, _):
                 self._unwatched.discard(pid)
                 self._release(pid)
-            case ("refused", serial, change):
-                if change and self.is_usable:
-                    self.on_answer(("outdated", change))
-                self.is_usable = False
+            case ("refused", serial, _, change):
+                self.on_answer(answer)
+                self.is_usable, self.has_failed = False, not change
                 if (process := self._requested.pop(serial)[0]).returncode is None:
                     process.place()
             case _:
@@ -226,6 +227,7 @@ class ForkLink:
                 self._loop.add_writer(self._channel, self._flush)
                 return
             except OSError:
+                self.has_failed = True
                 self._loop.call_soon(self.close)
                 return
             self._outbox.popleft()

@@ -1,8 +1,9 @@
 """The loop of a process that forks on request. It has no thread.
 
-    ("fork", serial, entry, argument), with descriptors  -> ("forked", serial, pid), later ("ended", pid, exit code)
-                                                            or ("refused", serial, what has changed, if anything)
-    ("release", pid)                                     -> nothing
+    ("fork", serial, entry, argument), with descriptors
+                        -> ("forked", serial, pid), and later ("ended", pid, exit code)
+                        or ("refused", serial, argument, what has changed); that is empty if the fork has failed
+    ("release", pid)    -> nothing
 
 It begins with ("ready",). It reaps a process only once that is released, so that the pid stays reserved as that of a
 direct child would. `multiprocessing` has such a server too, but that reaps at once and imports the main module.
@@ -58,7 +59,7 @@ class ForkServer:
     """Serves one channel.
 
     Args:
-        find_change: returns what makes this process outdated for the argument of a request. It then forks no more.
+        find_change: returns what makes this process outdated for the argument of a request, which is then refused.
     """
 
     def __init__(
@@ -67,7 +68,6 @@ class ForkServer:
         self._channel, self._find_change, self._service = channel, find_change, service
         self._running: set[int] = set()
         self._service_pid = 0
-        self._change = ""
         self._wake, self._waker = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         signal.set_wakeup_fd(self._waker, warn_on_full_buffer=False)
         # Python writes to the wakeup descriptor only for signals that have a handler.
@@ -111,9 +111,8 @@ class ForkServer:
         return None
 
     def _fork_for(self, serial: int, request: ForkRequest) -> ForkRequest | None:
-        self._change = self._change or self._find_change(request.argument)
-        if self._change or (pid := self._fork()) < 0:
-            send_answer(self._channel, "refused", serial, self._change)
+        if (change := self._find_change(request.argument)) or (pid := self._fork()) < 0:
+            send_answer(self._channel, "refused", serial, request.argument, change)
         elif pid:
             self._running.add(pid)
         else:

@@ -6,7 +6,7 @@ import contextlib
 import sys
 import time
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -18,7 +18,7 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.peer.forking.fork_link import ForkLink, RequestedProcess
 from meshwit.peer.forking.process_sources import WORKER_ENTRY, ProcessSources, describe_template
-from meshwit.peer.forking.template_choice import FAILURES_MAX, PythonProgram, TemplateOrder
+from meshwit.peer.forking.template_choice import FAILURES_MAX, ProgramStart, PythonProgram, TemplateOrder
 from meshwit.workspace.file_view.call_protocol import ViewedPython
 
 TEMPLATES_MAX: Final = 4
@@ -30,12 +30,18 @@ _MAIN: Final = "meshwit.peer.forking.template_main"
 
 @dataclass(eq=False)
 class _Template:
-    """`is_explained` if it has ended, or will, for a reason that a new template does not have."""
+    """A template, as its peer knows it.
+
+    Attributes:
+        refused: the tokens of the programs that it does not serve. Those that it has served before can go on.
+        met_unsafe: it has ended because of a module, which the next one leaves out.
+    """
 
     link: ForkLink
     key: Hashable
     modules: tuple[str, ...]
-    is_explained: bool = False
+    refused: set[str] = field(default_factory=set)
+    met_unsafe: bool = False
 
 
 class ProcessTemplates:
@@ -97,8 +103,10 @@ class ProcessTemplates:
 
     def _find(self, program: PythonProgram) -> _Template | None:
         """Return the template for a program, which may only begin to load now; None if its templates keep failing."""
-        if (former := self._latest.get(program)) and not former.link.is_usable:
-            program.failures += not former.is_explained
+        if former := self._latest.get(program):
+            if not (former.link.is_closed or program.start.token in former.refused):
+                return former
+            program.failures += former.link.has_failed and not former.met_unsafe
             del self._latest[program]
         if program.failures >= FAILURES_MAX:
             return None
@@ -134,11 +142,11 @@ class ProcessTemplates:
             case ("unsafe", module, reason):
                 if IS_DEBUGGING:
                     log_debug("worker processes import %s themselves, since it %s", module, reason)
-                self._unsafe[software, module], template.is_explained = time.monotonic(), True
-            case ("outdated", change):
-                if IS_DEBUGGING:
-                    log_debug("a template is outdated, because of %s", change)
-                template.is_explained = True
+                self._unsafe[software, module], template.met_unsafe = time.monotonic(), True
+            case ("refused", _, program, change):
+                if IS_DEBUGGING and template.link.is_usable:
+                    log_debug("a template is outdated, because of %s", change or "a failed fork")
+                template.refused.add(msgspec.convert(program, ProgramStart).token)
 
     def _list_unsafe(self, program: PythonProgram) -> dict[str, float]:
         self._unsafe = {key: at for key, at in self._unsafe.items() if time.monotonic() - at < UNSAFE_S}

@@ -12,7 +12,7 @@ import socket
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -31,10 +31,13 @@ from meshwit.system.mounting.forked_launcher import ForkedLauncher
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE
 from meshwit.workspace.observations import ViewFaultKind
 
+_PROGRAMS_MAX: Final = 1000
+
 
 class _Template:
     def __init__(self, channel: socket.socket, order: TemplateOrder) -> None:
-        self._channel, self._order, self._checked = channel, order, order.program.token
+        self._channel, self._order = channel, order
+        self._changes = {order.program.token: ""}
         self._inputs, self._generators = ImportInputs(), RandomGenerators()
         self._view: socket.socket | None = None
         if descriptors := os.environ.pop(CHANNEL_VARIABLE, ""):
@@ -46,8 +49,8 @@ class _Template:
     def load(self) -> None:
         """Import the modules. Ends the process if one of them is unsafe."""
         order = self._order
-        self._enter(order.program)
         with (
+            self._enter(order.program),
             _as_program(order),
             pause_collection(),
             self._inputs.watch(order.program.own_path),
@@ -71,19 +74,24 @@ class _Template:
     def find_change(self, argument: Any) -> str:
         """Return what makes this process differ from a program's own imports. That is checked once for each program."""
         program = msgspec.convert(argument, ProgramStart)
-        if program.token == self._checked:
-            return ""
-        self._checked = program.token
-        try:
-            self._enter(program)
-            return self._inputs.find_change(program.own_path) or self._settle_view()
-        except OSError:
-            return program.folder
+        if program.token not in self._changes:
+            if len(self._changes) > _PROGRAMS_MAX:
+                self._changes.clear()
+            try:
+                with self._enter(program):
+                    change = self._inputs.find_change(program.own_path)
+                self._changes[program.token] = change or self._settle_view()
+            except OSError:
+                return program.folder
+        return self._changes[program.token]
 
-    def _enter(self, program: ProgramStart) -> None:
+    @contextlib.contextmanager
+    def _enter(self, program: ProgramStart) -> Iterator[None]:
         if self._view is not None:
             self._ask_view("begin", os.fsencode(program.folder), program.job)
         os.chdir(program.folder)
+        yield
+        os.chdir("/")  # an idle template must not keep a disk from being unmounted
 
     def _settle_view(self) -> str:
         """Drop what has been done in the view. Returns what was wrong with that, if anything."""

@@ -29,3 +29,22 @@ with meshwit.Executor(max_workers=1, max_tasks_per_child=1) as executor:
 def test_forks_are_isolated_and_outlive_server(tmp_path):
     variables = os.environ | {"MESHWIT_HOME": str(tmp_path), "PYTHONPATH": str(ROOT)}
     subprocess.run([sys.executable, "-c", CALLER], cwd=tmp_path, env=variables, check=True, timeout=120)
+
+
+EXPIRY = """
+import time, meshwit, numpy, psutil, os
+from meshwit.peer.forking import process_sources
+process_sources.CHECK_S, process_sources.{setting}
+with meshwit.Executor(max_tasks_per_child=1) as executor:
+    find = lambda: numpy and [os.getppid(), psutil.Process().parent().parent().ppid()]
+    template, above_server = executor.submit(find).result()
+    assert above_server == os.getpid()
+    psutil.wait_procs([psutil.Process(template)] if psutil.pid_exists(template) else [], 60)
+    assert not psutil.pid_exists(template) and executor.submit(find).result()[0] != template
+"""
+
+
+@pytest.mark.parametrize("setting", ["IDLE_S = 0.1, 1.0", "FREE_SHARE_MIN = 0.1, 1.0"], ids=["idle", "memory"])
+def test_an_unused_template_ends_and_a_new_one_follows(tmp_path, setting):
+    variables = os.environ | {"MESHWIT_HOME": str(tmp_path), "PYTHONPATH": str(ROOT)}
+    subprocess.run([sys.executable, "-c", EXPIRY.format(setting=setting)], cwd=tmp_path, env=variables, check=True)
