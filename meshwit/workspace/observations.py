@@ -112,16 +112,20 @@ class ViewFaultKind(enum.IntEnum):
     PROCESSOR = 6
     SERVICE = 7
     MEMORY = 8
-    SOFTWARE = 9
-    """A view that does not share its software will do. Only a caller that has allowed the sharing gets this."""
 
 
 class ViewFault(msgspec.Struct, frozen=True, array_like=True):
-    """`detail` completes "it ..."."""
+    """Why an attempt does not count.
+
+    Attributes:
+        detail: completes "it ...".
+        is_of_sharing: a view that does not use the device's software mount will do.
+    """
 
     kind: ViewFaultKind
     detail: str
     path: bytes = b""
+    is_of_sharing: bool = False
 
 
 class TaskObservations(msgspec.Struct, omit_defaults=True):

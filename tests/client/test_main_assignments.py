@@ -232,7 +232,7 @@ def test_a_package_that_no_task_uses_is_not_imported(folder):
         import mpmath, shutil, shop.core
         mpmath.mp.dps = shop.core.A = 50
         shutil.rmtree(shop.__path__[0])
-        print(run(lambda name: name in sys.modules, ["mpmath", "shop"]))
+        print(run(lambda name: name.lower() in sys.modules, ["MPMATH", "SHOP"]))
     """
     done = folder.run(source)
     assert (done.stdout, done.stderr) == ("[False, False]\n", "")

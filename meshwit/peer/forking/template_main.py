@@ -96,7 +96,7 @@ class _Template:
     def _settle_view(self) -> str:
         """Drop what has been done in the view. Returns what was wrong with that, if anything."""
         fault = self._ask_view("discard")[1] if self._view is not None else None
-        if fault and fault[0] == ViewFaultKind.SERVING:  # no module is to blame
+        if fault and fault[0] == ViewFaultKind.SERVING and not fault[2]:  # no module is to blame
             os._exit(1)
         return fault[1] if fault else ""
 

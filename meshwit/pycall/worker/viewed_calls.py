@@ -147,8 +147,8 @@ class ViewedCalls:
         if fault:
             kinds = _observations.ViewFaultKind
             errors = {kinds.CHANGED: OutdatedForeignFileError, kinds.UNSUPPORTED: UnviewableForeignFileError}
-            errors[kinds.SOFTWARE] = SoftwareForeignFileError
-            raise errors.get(fault[0], ForeignFileError)(f"{NEEDS_HOME}, since it {fault[1]}") from None
+            error = SoftwareForeignFileError if fault[2] else errors.get(fault[0], ForeignFileError)
+            raise error(f"{NEEDS_HOME}, since it {fault[1]}") from None
 
     def _request(self, *message: object) -> Any:
         try:

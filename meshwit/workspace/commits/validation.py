@@ -58,7 +58,6 @@ _OF_FAULTS: Final = {
     ViewFaultKind.MEMORY: DiscardReason.MEMORY,
     ViewFaultKind.RECALLED: DiscardReason.RECALLED,
     ViewFaultKind.PROCESSOR: DiscardReason.PROCESSOR,
-    ViewFaultKind.SOFTWARE: DiscardReason.SOFTWARE,
 }
 
 
@@ -196,7 +195,8 @@ def check_findings(attempt: Attempt) -> Discard | None:
     """The part of `validate` that does not depend on the folder."""
     findings = attempt.findings
     if (observed := attempt.observations) and (fault := observed.fault or _find_omitted_data(attempt, observed)):
-        return Discard(_OF_FAULTS[fault.kind], fault.detail, [observed.shorten(fault.path)] if fault.path else ())
+        reason = DiscardReason.SOFTWARE if fault.is_of_sharing else _OF_FAULTS[fault.kind]
+        return Discard(reason, fault.detail, [observed.shorten(fault.path)] if fault.path else ())
     if findings.was_cleaned:
         return Discard(DiscardReason.CLEANED, findings.special)
     if findings.programs:

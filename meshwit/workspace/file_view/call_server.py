@@ -7,8 +7,8 @@ unmounted, and to obey `pycall.worker.viewed_calls` or the template:
     ("write-through", whether)                          -> ("switched",)
     ("list-read",)                                      -> ("read", the files that the call has read so far)
     ("report", an encoded CallReport)                   -> ("reported",)
-    ("discard",)                                        -> ("discarded", kind and detail of a fault or None)
-    ("finish", CallEnd as a tuple)                      -> ("finished", kind and detail of a fault or None, CallStamps)
+    ("discard",)                                        -> ("discarded", the `_outline` of a fault or None)
+    ("finish", CallEnd as a tuple)                      -> ("finished", the `_outline` of a fault or None, CallStamps)
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ import mmap
 import os
 import socket
 import sys
+import tempfile
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -34,10 +35,11 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.files.debug_log import DEBUG_VARIABLE
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.mounting import launcher
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths
 from meshwit.system.mounting.forked_launcher import DEVICE_ROOT
-from meshwit.system.mounting.launcher_client import LauncherLink
+from meshwit.system.mounting.launcher_client import LauncherLink, build_command
 from meshwit.workspace.ahead.folder_setup import RUN_ENDED
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.file_view.call_protocol import (
@@ -148,11 +150,11 @@ class _CallServer:
                 return "read", self.view.list_read()
             case ("discard",):
                 fault = self._discard()
-                return "discarded", fault and (int(fault.kind), fault.detail)
+                return "discarded", fault and _outline(fault)
         fault, stamps = self._finish(CallEnd(*message[1]))
         if fault and self._servers:  # the process may keep a response for its next call
             self._raise_flag()
-        return "finished", fault and (int(fault.kind), fault.detail), stamps
+        return "finished", fault and _outline(fault), stamps
 
     def _discard(self) -> ViewFault | None:
         """End what a template has done. Return the reason if its forks, which have other views, would miss anything."""
@@ -223,6 +225,10 @@ class _CallServer:
             self._link.ask(CommitChanges(changes, TaskObservations(), self._worker, is_interim=True))
 
 
+def _outline(fault: ViewFault) -> tuple[int, str, bool]:
+    return int(fault.kind), fault.detail, fault.is_of_sharing
+
+
 def _choose_source(python: ViewedPython, link: PeerLink) -> FileSource:
     if not python.is_home:
         return RemoteFiles(python.device, link)
@@ -248,7 +254,11 @@ def serve_view(descriptors: Sequence[int]) -> NoReturn:
     os.dup2(errors, 2)
     with open(order_file, "rb") as file:
         order = msgspec.msgpack.decode(file.read(), type=ViewOrder)
-    link = LauncherLink(socket.socket(fileno=for_launcher), device_root=b"" if order.inherited else DEVICE_ROOT)
+    _serve(order, socket.socket(fileno=for_launcher), socket.socket(fileno=for_worker), flag)
+
+
+def _serve(order: ViewOrder, for_launcher: socket.socket, for_worker: socket.socket, flag: int) -> NoReturn:
+    link = LauncherLink(for_launcher, device_root=b"" if order.inherited else DEVICE_ROOT)
     server = _CallServer(order.python, order.worker, link, mmap.mmap(flag, 1))
     with contextlib.closing(server.view):
         folder = Path(os.fsdecode(order.python.caller.folder))
@@ -256,7 +266,7 @@ def serve_view(descriptors: Sequence[int]) -> NoReturn:
             _start_python(order.python, order.inherited, link, server.paths, folder)
         else:
             link.resume(folder)
-        threading.Thread(target=_serve_commands, args=(server, socket.socket(fileno=for_worker)), daemon=True).start()
+        threading.Thread(target=_serve_commands, args=(server, for_worker), daemon=True).start()
         server.view.await_unmount()
     os._exit(0)
 
@@ -277,3 +287,32 @@ def _serve_commands(server: _CallServer, channel: socket.socket) -> None:
     with channel, contextlib.suppress(ConnectionError):
         while True:
             launcher.send_message(channel, server.handle_command(launcher.receive_message(channel)[0]))
+
+
+def main() -> None:
+    """Start a worker process for a peer up to version 0.1.3, which may run on after an upgrade.
+
+    Its arguments are the lifeline, and a file with the `ViewedPython`. This process becomes the launcher.
+    """
+    python = msgspec.msgpack.decode((file := Path(sys.argv[2])).read_bytes(), type=ViewedPython)
+    file.unlink()
+    (for_launcher, launchers_end), (for_worker, workers_end) = socket.socketpair(), socket.socketpair()
+    with tempfile.TemporaryFile(dir=file.parent) as shared:
+        os.ftruncate(flag := os.dup(shared.fileno()), 1)
+    order = ViewOrder(python, os.getpid(), (int(sys.argv[1]), workers_end.fileno(), flag))
+    if child := os.fork():
+        os.waitpid(child, 0)
+        for descriptor in (launchers_end.fileno(), workers_end.fileno(), flag):
+            os.set_inheritable(descriptor, True)
+        os.execv((command := build_command(launchers_end.fileno()))[0], command)
+    if os.fork():  # a task that waits for its children must not find the server
+        os._exit(0)
+    launchers_end.close()
+    workers_end.close()
+    for descriptor in (0, 1):  # the server outlives the worker process, and must not keep the pool's pipes open
+        os.dup2(open_descriptor(os.devnull, os.O_RDWR), descriptor)
+    _serve(order, for_launcher, for_worker, flag)
+
+
+if __name__ == "__main__":
+    main()

@@ -17,9 +17,16 @@ PRIVATE_LINK: Final = -1
 class ViewFaultError(Exception):
     """The attempt cannot continue in this view."""
 
-    def __init__(self, kind: ViewFaultKind, detail: str, path: bytes = b"") -> None:
+    def __init__(self, kind: ViewFaultKind, detail: str, path: bytes = b"", is_of_sharing: bool = False) -> None:
         super().__init__(detail)
-        self.fault = ViewFault(kind, detail, path)
+        self.fault = ViewFault(kind, detail, path, is_of_sharing)
+
+
+class SharingFaultError(ViewFaultError):
+    """The attempt needs a view that does not use the device's software mount."""
+
+    def __init__(self, detail: str, path: bytes = b"") -> None:
+        super().__init__(ViewFaultKind.SERVING, detail, path, is_of_sharing=True)
 
 
 class FolderNames(msgspec.Struct, frozen=True, array_like=True):

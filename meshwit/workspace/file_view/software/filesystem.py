@@ -21,7 +21,7 @@ from meshwit.system.mounting.fuse import ROOT_NODE, NodeAttributes, OpenedFile, 
 from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, count_blocks
 from meshwit.workspace.file_view.caller_files import FileSource
 from meshwit.workspace.file_view.nodes import PrivateContent, ViewNode
-from meshwit.workspace.file_view.queries import FileBlocks, ViewFaultError, join_path
+from meshwit.workspace.file_view.queries import FileBlocks, SharingFaultError, ViewFaultError, join_path
 from meshwit.workspace.file_view.software.messages import SoftwareShape, WrittenBytecode
 from meshwit.workspace.file_view.software.special_programs import check_program, is_locker
 from meshwit.workspace.file_view.write_layer import STAND_IN, refuse
@@ -39,7 +39,7 @@ from meshwit.workspace.paths import display_path, is_bytecode, parents
 _NEW_INODES: Final = 1 << 62
 
 
-class SpoiledPagesError(ViewFaultError):
+class SpoiledPagesError(SharingFaultError):
     """A program has written to pages that all views share."""
 
 
@@ -332,7 +332,7 @@ class SoftwareFilesystem:
         self.check_access(folder, MAY_WRITE | MAY_ENTER)
         path = join_path(_locate(parent), name)
         if not (is_allowed and is_bytecode(path)):
-            raise ViewFaultError(ViewFaultKind.SOFTWARE, f"changed {display_path(path)}, which is software", path)
+            raise SharingFaultError(f"changed {display_path(path)}, which is software", path)
         self.unsettled.add(_locate(parent))
         return parent
 
@@ -354,9 +354,7 @@ class SoftwareFilesystem:
     def write(self, handle: int, offset: int, data: memoryview) -> None:
         """See `FuseFilesystem`."""
         if (node := self._nodes[handle]).content is None:
-            raise SpoiledPagesError(
-                ViewFaultKind.SOFTWARE, f"used software while {display_path(node.origin)} was written"
-            )
+            raise SpoiledPagesError(f"used software while {display_path(node.origin)} was written")
         node.content.write(self._source, offset, data, appends=False)
         node.content.close()
         node.size = max(node.size, offset + len(data))
@@ -374,4 +372,4 @@ def _locate(node: ViewNode) -> bytes:
 
 def _refuse_use(action: str, node: ViewNode) -> NoReturn:
     path = _locate(node)
-    raise ViewFaultError(ViewFaultKind.SOFTWARE, f"{action} {display_path(path)}, which is software", path)
+    raise SharingFaultError(f"{action} {display_path(path)}, which is software", path)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-from meshwit.workspace.file_view.queries import ViewFaultError
+from meshwit.workspace.file_view.queries import SharingFaultError, ViewFaultError
 from meshwit.workspace.file_view.software.messages import (
     BeginTask,
     JoinMount,
@@ -23,7 +23,6 @@ from meshwit.workspace.file_view.software.messages import (
     send,
 )
 from meshwit.workspace.file_view.software.mount import SharingView, SoftwareMount
-from meshwit.workspace.observations import ViewFault, ViewFaultKind
 
 IDLE_S: Final = 600.0
 """A mount that no view has had for this long ends. The blocks stay in the device's cache."""
@@ -82,7 +81,7 @@ def _begin(mount: SoftwareMount, view: SharingView, task: BeginTask) -> SharedFo
     except ViewFaultError as error:
         return SharedFolders(fault=error.fault)
     except OSError as reason:
-        return SharedFolders(fault=ViewFault(ViewFaultKind.SOFTWARE, f"could not check its software ({reason})"))
+        return SharedFolders(fault=SharingFaultError(f"could not check its software ({reason})").fault)
 
 
 def _send_folders(requests: socket.socket, mount: SoftwareMount, shared: SharedFolders) -> None:

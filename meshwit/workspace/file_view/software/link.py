@@ -16,7 +16,7 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.system.mounting.device_paths import SYSTEM_FOLDERS
 from meshwit.system.mounting.launcher_client import LauncherLink
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry
-from meshwit.workspace.file_view.queries import ViewFaultError
+from meshwit.workspace.file_view.queries import SharingFaultError, ViewFaultError
 from meshwit.workspace.file_view.software.messages import (
     BeginTask,
     FinishTask,
@@ -28,11 +28,11 @@ from meshwit.workspace.file_view.software.messages import (
     receive,
     send,
 )
-from meshwit.workspace.observations import Observation, TaskObservations, ViewFault, ViewFaultKind
+from meshwit.workspace.observations import Observation, TaskObservations, ViewFault
 from meshwit.workspace.path_kinds import NO_ROOTS, PathRoots
 from meshwit.workspace.paths import display_path
 
-_LOST: Final = ViewFault(ViewFaultKind.SOFTWARE, "lost the mount of its software")
+_LOST: Final = SharingFaultError("lost the mount of its software").fault
 
 
 class NoSharingError(Exception):
@@ -91,7 +91,7 @@ class SoftwareLink:
         except OSError as reason:
             raise NoSharingError(reason) from None
         assert isinstance(shared, SharedFolders)
-        if shared.fault and shared.fault.kind is ViewFaultKind.SOFTWARE:
+        if shared.fault and shared.fault.is_of_sharing:
             raise NoSharingError(shared.fault.detail)
         if shared.fault:
             raise ViewFaultError(shared.fault.kind, shared.fault.detail, shared.fault.path)
@@ -124,7 +124,7 @@ class SoftwareLink:
         if not isinstance(shared, SharedFolders):
             return self.fault
         if not shared.fault and shared.folders != self.folders:
-            self.fault = ViewFault(ViewFaultKind.SOFTWARE, "began after an environment was made or removed")
+            self.fault = SharingFaultError("began after an environment was made or removed").fault
         return self.fault or shared.fault
 
     def finish(self) -> None:
@@ -151,9 +151,7 @@ class SoftwareLink:
         places = [next((folder for folder in self.folders if is_within(path, folder)), b"") for path in (old, new)]
         if places[0] != places[1] or old in self.folders:
             path = new if places[1] else old
-            raise ViewFaultError(
-                ViewFaultKind.SOFTWARE, f"moved or linked {display_path(path)}, which is software", path
-            )
+            raise SharingFaultError(f"moved or linked {display_path(path)}, which is software", path)
 
     def _request(self, message: BeginTask | FinishTask) -> object:
         assert self._requests is not None

@@ -21,7 +21,7 @@ from meshwit.system.mounting.launcher_client import LauncherLink
 from meshwit.system.mounting.request_log import log_requests
 from meshwit.workspace.file_view.caller_files import CallerFiles
 from meshwit.workspace.file_view.nodes import ViewNode
-from meshwit.workspace.file_view.queries import ReportReads, ViewFaultError
+from meshwit.workspace.file_view.queries import ReportReads, SharingFaultError, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.workspace.file_view.software.filesystem import SoftwareFilesystem, SpoiledPagesError
 from meshwit.workspace.file_view.software.messages import (
@@ -118,7 +118,7 @@ class SoftwareMount:
         try:
             self._connection.serve()
         finally:  # whatever has ended it, no process may keep waiting
-            self.fault = self.fault or ViewFault(ViewFaultKind.SOFTWARE, "lost the mount of its software")
+            self.fault = self.fault or SharingFaultError("lost the mount of its software").fault
             os.close(device)
             remove_tree(self._private)
 
@@ -137,7 +137,7 @@ class SoftwareMount:
                 self.views.pop(view.namespace, None)
                 self.views[view.namespace] = view
                 if self.fault:
-                    raise ViewFaultError(self.fault.kind, self.fault.detail)
+                    raise SharingFaultError(self.fault.detail)
             self._check_once(view)
         with self._lock:
             self._work_for(view)
@@ -242,13 +242,13 @@ class SoftwareMount:
     def _note_error(self, error: Exception) -> None:
         if not isinstance(error, ViewFaultError):
             traceback.print_exception(error)
-            error = ViewFaultError(ViewFaultKind.SOFTWARE, f"met an error in the mount of its software ({error!r})")
+            error = SharingFaultError(f"met an error in the mount of its software ({error!r})")
         if is_lasting := isinstance(error, SpoiledPagesError):
             self.fault = error.fault
         if error.fault.kind is ViewFaultKind.CHANGED:
             self._checked_at.clear()
         for view in self.views.values() if is_lasting else self._list_concerned():
-            if error.fault.kind is ViewFaultKind.SOFTWARE:  # its repeat may change what the job's next run needs
+            if error.fault.is_of_sharing:  # its repeat may change what the job's next run needs
                 self._changing_jobs.add(view.task.job)
             view.notify(TaskNotice(error.fault, is_lasting))
 
