@@ -21,7 +21,8 @@ from meshwit.programs.messages import RunAttachment
 from meshwit.system import SYSTEM
 from meshwit.system.standard_streams import PIPE_BYTES, send_signal
 
-CONTROL_POLL_S: Final = 0.02
+CONTROL_POLL_S_MIN, CONTROL_POLL_S_MAX = 0.02, 0.1
+"""The pause grows while the caller sends nothing new, since each slot of a build waits like this."""
 DRAIN_S: Final = 3.0
 """A daemon that has left the program's group may keep its pipes open."""
 
@@ -98,10 +99,14 @@ class AttachedStreams:
 
     def _follow(self) -> None:
         with self._messages.open("rb", buffering=0) as messages:
-            while not self._ended.wait(CONTROL_POLL_S):
+            pause_s, latest = CONTROL_POLL_S_MIN, None
+            while not self._ended.wait(pause_s):
+                pause_s = min(1.2 * pause_s, CONTROL_POLL_S_MAX)
                 while self.pid and (control := read_control(messages)):
+                    pause_s, latest = pause_s if control == latest else CONTROL_POLL_S_MIN, control
                     self._apply(control)
                 if self._terms.streams_input and (used := self._count_used()) > self.stdin_used:
+                    pause_s = CONTROL_POLL_S_MIN
                     with contextlib.suppress(OSError):  # Windows cannot replace it while the peer reads it
                         self._publish(used)
 

@@ -29,6 +29,7 @@ USUAL_MODULES: Final = (
     "cloudpickle",
     "ctypes",
     "email.parser",
+    "encodings.ascii",
     "threadpoolctl",
 )
 """What nearly every worker process imports for a Python call."""

@@ -12,6 +12,7 @@ process, the pool finds it by the progress page.
 from __future__ import annotations
 
 import array
+import atexit
 import builtins
 import contextlib
 import faulthandler
@@ -475,11 +476,11 @@ def _read_config(descriptor: int) -> WorkerConfig | None:
 def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUAL_LOADER) -> None:
     """Start as a worker process: move the pipes out of reach of user code, then serve."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    is_forked = sys.argv[1] in (FORK_SERVER, TEMPLATE)
-    if sys.argv[1] == FORK_SERVER:
+    role = sys.argv[1]
+    if role == FORK_SERVER:
         _import_ahead(*sys.argv[2:])
         sys.argv[1:] = [str(_import_object("meshwit.peer.forking.device_server:serve_device")())]
-    elif sys.argv[1] == TEMPLATE:
+    elif role == TEMPLATE:
         _import_ahead(*USUAL_MODULES)
         sys.argv[1:] = [str(_import_object("meshwit.peer.forking.template_main:serve_template")(int(sys.argv[2])))]
     argument = sys.argv[1]
@@ -490,7 +491,7 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUA
     SYSTEM.set_binary(fd_in)
     SYSTEM.set_binary(fd_out)
     sys.argv[1:] = []
-    if not is_forked:
+    if role not in (FORK_SERVER, TEMPLATE):
         _import_ahead(preloaded)  # while the configuration is on its way
     config = given or _read_config(fd_in)
     if config is None:
@@ -503,6 +504,9 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUA
     capture = Capture(Path(config.capture))
     faulthandler.enable(capture.fd, all_threads=False)
     runtime(config, capture, fd_in, fd_out).serve()
+    if role == TEMPLATE:  # freeing its modules would first copy all the pages that it shares
+        atexit._run_exitfuncs()
+        os._exit(0)
 
 
 def _import_ahead(*modules: str) -> None:

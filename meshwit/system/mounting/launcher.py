@@ -401,4 +401,6 @@ def _list_children() -> list[int]:
 
 if __name__ == "__main__":
     os.set_inheritable(int(sys.argv[1]), False)
+    if hasattr(_libc, "malloc_trim"):  # compiling this file has left much free memory, and each slot has a launcher
+        _libc.malloc_trim(ctypes.c_size_t(0))
     ViewLauncher(socket.socket(fileno=int(sys.argv[1]))).serve()
