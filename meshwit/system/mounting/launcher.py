@@ -1,4 +1,4 @@
-"""Starts programs whose root folder is a FUSE mount: `python -I -S launcher.py DESCRIPTOR`.
+"""Starts programs whose root folder is a FUSE mount; see `launcher_client.build_command`.
 
 It needs no privilege, because it enters a user namespace. The mount exists only in its own mount namespace, so it ends
 with the last process there. Once the mount is its root, nothing can be imported any more. So it uses only the standard
@@ -141,7 +141,7 @@ class ViewLauncher:
         if reply:
             send_message(self._channel, reply)
 
-    def _mount(self, user: int, group: int, folder: bytes, checks_modes: bool) -> None:
+    def _mount(self, user: int, group: int, folder: bytes, checks_modes: bool = False) -> None:
         # Without privileges, a process may map only its own ids, and its group only after denying `setgroups`.
         maps = {"setgroups": "deny", "uid_map": f"{user} {os.geteuid()} 1", "gid_map": f"{group} {os.getegid()} 1"}
         _call("unshare", _CLONE_NEWUSER | _CLONE_NEWNS)
@@ -219,7 +219,7 @@ class ViewLauncher:
             mounts.pop_all()
             send_message(self._channel, ("covered",), [written])
 
-    def _intercept(self, connections: bool, changes: bool) -> None:
+    def _intercept(self, connections: bool = True, changes: bool = False) -> None:
         """Have the calls of `_build_filter` wait for the server. Before Linux 5.5, it could not let one continue."""
         system = os.uname()
         version = [int(part) for part in system.release.replace("-", ".").split(".")[:2] if part.isdigit()]
@@ -399,8 +399,11 @@ def _list_children() -> list[int]:
     return children
 
 
-if __name__ == "__main__":
-    os.set_inheritable(int(sys.argv[1]), False)
-    if hasattr(_libc, "malloc_trim"):  # compiling this file has left much free memory, and each slot has a launcher
-        _libc.malloc_trim(ctypes.c_size_t(0))
-    ViewLauncher(socket.socket(fileno=int(sys.argv[1]))).serve()
+def main(descriptor: int) -> None:
+    """Obey the process at the other end of a socket."""
+    os.set_inheritable(descriptor, False)
+    ViewLauncher(socket.socket(fileno=descriptor)).serve()
+
+
+if __name__ == "__main__":  # as the processes of version 0.1.3 start it, which may run on after an upgrade
+    main(int(sys.argv[1]))

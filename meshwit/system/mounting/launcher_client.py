@@ -35,6 +35,10 @@ NO_FUSE: Final = "/dev/fuse is missing or not accessible"
 LISTENER_TAKEN: Final = "another program intercepts system calls there, as WSL does for mirrored networking"
 PROFILED_ENV: Final = Path("/usr/local/libexec/meshwit/env")
 """A copy of `env` for which an AppArmor profile allows user namespaces. The programs that it starts inherit that."""
+_IMPORT_LAUNCHER: Final = (
+    "import os, sys; sys.path.append(os.path.dirname(sys.argv[1])); import launcher; launcher.main(int(sys.argv[2]))"
+)
+"""Unlike a script, a module has bytecode. Compiling it would cost each slot time and memory."""
 
 
 class LaunchedProcess:
@@ -206,7 +210,7 @@ class LauncherLink:
 def build_command(channel: int) -> list[str]:
     """The command for a launcher that inherits this socket."""
     prefix = [str(PROFILED_ENV)] if is_restricted() and PROFILED_ENV.exists() else []
-    return [*prefix, sys.executable, "-I", "-S", launcher.__file__, str(channel)]
+    return [*prefix, sys.executable, "-I", "-S", "-c", _IMPORT_LAUNCHER, launcher.__file__, str(channel)]
 
 
 def _encode(variables: Mapping[str, str]) -> dict[bytes, bytes]:
