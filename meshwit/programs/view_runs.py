@@ -79,6 +79,7 @@ class _KeptView:
         self._job: _Job | None = None
         self._failure = "", -RETRY_S
         self._used_at = 0.0
+        self._can_share = True
 
     def connect(self, access: ViewAccess) -> PeerLink:
         if self._link is None or self._link.access != access:
@@ -130,7 +131,7 @@ class _KeptView:
                 shape = shape._replace(libraries=find_libraries(caller.folder, caller.roots), buffers_writes=True)
             if request.live:
                 shape = shape._replace(has_live_paths=True, buffers_writes=False)
-            if may_share:
+            if may_share and self._can_share:
                 shape = shape._replace(shared_software=find_shareable(caller.folder, caller.roots))
             self._job = _Job(key, caller, shape)
             if isinstance(self._source, RemoteFiles):
@@ -150,7 +151,8 @@ class _KeptView:
             return kept
         try:
             return self._mount(job, link, scratch, task, trace=trace)
-        except NoSharingError:
+        except NoSharingError:  # the kernel lacks something, so further jobs should keep this view
+            self._can_share = False
             job.shape = job.shape._replace(shared_software=frozenset())
             return self._mount(job, link, scratch, task, trace=trace)
 

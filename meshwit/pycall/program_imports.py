@@ -30,6 +30,8 @@ class ProgramImports(msgspec.Struct, frozen=True):
         stated: those of them that its own code names in an import, in the order in which it has loaded them.
         by_own_package: the installed packages that importing one of its own modules or packages loads.
         always: the packages that each of its processes loads before any call.
+        for_effects: the packages that its main file imports for their effects, each with those that bring it along;
+            see `MainImport`.
         own_path: the entries of its module path that hold its own code.
     """
 
@@ -38,6 +40,7 @@ class ProgramImports(msgspec.Struct, frozen=True):
     by_own_package: dict[str, frozenset[str]] = {}
     always: frozenset[str] = frozenset()
     own_path: tuple[str, ...] = ()
+    for_effects: dict[str, tuple[str, ...]] = {}
 
     def pack(self) -> bytes:
         """Return the form that `CallerContext.program_imports` has."""
@@ -57,6 +60,8 @@ class ProgramImports(msgspec.Struct, frozen=True):
         for name in names:
             packages.update([name_package(name)] if name in self.loaded else ())
             packages.update(self.by_own_package.get(name_package(name), ()))
+        while added := {name for name, bases in self.for_effects.items() if packages.intersection(bases)} - packages:
+            packages |= added
         return frozenset(packages)
 
     def find_needed(self, pickles: Iterable[Buffer]) -> tuple[str, ...]:

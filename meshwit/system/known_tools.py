@@ -168,7 +168,7 @@ DEVICE_REPORTERS: Final = KnownTools(
 UNSEEN_EXAMINERS: Final = KnownTools("Tools whose requests bypass a view. Their runs are not cached.", "stat --c* (*)")
 FOLDER_READERS: Final = KnownNames(
     "Python modules that read the current folder during an import, but work the same in any other.",
-    "inspect, multiprocessing.process, rich",
+    "inspect, rich",
 )
 
 # --- tools that differ between systems -------------------------------------------------------------------------------

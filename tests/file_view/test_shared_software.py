@@ -87,9 +87,34 @@ def test_an_installation_arrives_and_is_repeated_once(shell):
 
 
 def test_no_run_sees_the_bytes_of_a_discarded_write(shell):
-    write = f"echo -n x | dd of={TABLE} conv=notrunc status=none; echo -n 0 | dd of={TABLE} conv=notrunc status=none"
+    # The writer's repeat restores the byte, but its first attempt is killed before that.
+    write = f"echo -n x | dd of={TABLE} conv=notrunc status=none; sleep 4; echo -n 0123456789 > {TABLE}"
     shell.variables |= {"write": f"sleep 1; {write}", "read": f"cat {TABLE} > /dev/null; sleep 3; cat {TABLE}"}
     assert shell(f'{ACTIVATE}; each ::: "$read" "$write" "$read"').stdout == "0123456789" * 2
+
+
+def test_signals_do_not_make_renames_fail(shell):
+    (shell.folder / "timer.py").write_text("""
+import os, signal, sys
+signal.signal(signal.SIGALRM, lambda *_: None)
+signal.setitimer(signal.ITIMER_REAL, 0.002, 0.002)
+open(name := sys.argv[1], "w").close()
+failures = 0
+for _ in range(500):
+    try:
+        failures += not os.access(name, os.W_OK)
+        os.rename(name, name)
+    except OSError:
+        failures += 1
+signal.setitimer(signal.ITIMER_REAL, 0)
+print(failures)
+""")
+    assert shell("each python timer.py ::: a b c d").stdout == "0\n" * 4
+
+
+def test_reading_a_special_program_is_not_running_it(shell):
+    done = shell("each 'cksum /usr/bin/{} > {#}' ::: chown chown chown; cat 3; cksum /usr/bin/chown")
+    assert len(set(done.stdout.splitlines())) == 1 and "in place" not in done.stderr
 
 
 def test_a_run_that_cannot_be_repeated_still_changes_the_environment(shell):

@@ -163,6 +163,11 @@ UNSAFE = {
     "descriptor": "file = open(__file__)",
     "process": "import subprocess; child = subprocess.Popen(['sleep', '20'], stdout=-3, stderr=-3)",
     "generator": "import os, random; generator = random.Random(os.getpid())",
+    "seed": "import random; random.seed(7)",
+    "numpy's seed": "import numpy; numpy.random.seed(7)",
+    "identifier": "import uuid; ID = uuid.uuid4()",
+    "arguments": "import sys; ARGUMENTS = sys.argv[1:]",
+    "kept arguments": "from sys import argv",
     "crash": "import os, traceback; any('forking' in at.filename for at in traceback.extract_stack()) and os._exit(1)",
 }
 
@@ -185,9 +190,16 @@ def test_code_that_prepares_an_import_runs_before_it(programs):
     )
 
 
+@pytest.mark.parametrize("also", ["", "file = open(__file__)"], ids=["safe", "unsafe"])
+def test_an_import_for_its_effects_keeps_its_place(programs, also):
+    patcher = f"import base; base.N = 3; {also}"
+    programs.install({"base.py": "N = 1", "patcher.py": patcher, "late.py": "import base; N = base.N"})
+    assert programs.agree("import patcher, late", "late.N") == 3
+
+
 def test_a_forked_process_has_no_privileges(programs):
     head = "import numpy\ndef read(): return [line for line in open('/proc/self/status') if 'CapEff' in line][0]"
-    assert int(programs.agree(head, "numpy and read()").split()[1], 16) == 0
+    assert int(programs.agree(head, "numpy and read()").split()[1], 16) == 0 and programs.is_forked("numpy")
 
 
 def test_a_named_map_misses_after_an_upgrade(programs):
@@ -205,6 +217,11 @@ LIBRARIES = {
     "numba": "numba.njit(parallel=True)(lambda a: a.sum())(__import__('numpy').ones(1)) == 1",
     "onnxruntime": "int(onnxruntime.InferenceSession(onnxruntime.datasets.get_example('mul_1.onnx')) is not None)",
 }
+POOL_SIZES = {
+    "polars": "polars.thread_pool_size()",
+    "torch": "torch.get_num_threads()",
+    "numba": "numba.get_num_threads()",
+}
 DRAWS = {"torch": "torch.rand(1).item()", "faker": "faker.Faker().uuid4()"}
 in_heavy_stage = pytest.mark.only_in("torch")
 
@@ -219,6 +236,9 @@ def for_installed(names):
 def test_libraries_with_threads_work(programs, name):
     head = f"import {name}" + ".datasets" * (name == "onnxruntime")
     assert programs.agree(head, LIBRARIES[name], options="cores=2") == 1
+    assert programs.is_forked(name) or name == "onnxruntime"  # its import may start a thread
+    if size := POOL_SIZES.get(name):
+        assert programs.agree(head, size) == 1
 
 
 @in_heavy_stage

@@ -7,9 +7,9 @@ import gc
 import os
 import sys
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
@@ -22,11 +22,38 @@ _ALLOCATOR_THREADS: Final = "jemalloc"
 """These only return free memory, and their library is prepared for forks."""
 
 
+class _WatchedArguments(list[str]):
+    """Stands in for `sys.argv`, which differs from one program to the next."""
+
+    was_read = False
+
+    def __getitem__(self, index: Any) -> Any:
+        self.was_read = True
+        return super().__getitem__(index)
+
+    def __iter__(self) -> Iterator[str]:
+        self.was_read = True
+        return super().__iter__()
+
+    def __len__(self) -> int:
+        self.was_read = True
+        return super().__len__()
+
+    def __contains__(self, value: object) -> bool:
+        self.was_read = True
+        return super().__contains__(value)
+
+
 class ImportSafety:
-    """Compares this process with its state at creation. All objects that it has seen are frozen for the collector."""
+    """Compares this process with its state at creation, which replaces `sys.argv`.
+
+    All objects that it has seen are frozen for the collector.
+    """
 
     def __init__(self, generators: RandomGenerators) -> None:
         self._generators = generators
+        self._arguments = sys.argv = _WatchedArguments(sys.argv[:1])
+        self._references = sys.getrefcount(self._arguments)
         self._descriptors, self._modules = _list_descriptors(), set(sys.modules)
         gc.freeze()
 
@@ -38,7 +65,9 @@ class ImportSafety:
         # Collections write to each object that they visit, and would so copy all pages into every fork.
         gc.freeze()
         if not can_reseed:
-            return "seeds a random generator"
+            return "seeds a random generator or draws an identifier"
+        if self._arguments.was_read or sys.getrefcount(self._arguments) != self._references:
+            return "uses sys.argv"
         if threading.active_count() > 1 or _has_native_threads():
             return "starts a thread"
         if SYSTEM.descendants(os.getpid()):

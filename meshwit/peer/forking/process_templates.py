@@ -34,14 +34,12 @@ class _Template:
 
     Attributes:
         refused: the tokens of the programs that it does not serve. Those that it has served before can go on.
-        met_unsafe: it has ended because of a module, which the next one leaves out.
     """
 
     link: ForkLink
     key: Hashable
     modules: tuple[str, ...]
     refused: set[str] = field(default_factory=set)
-    met_unsafe: bool = False
 
 
 class ProcessTemplates:
@@ -106,7 +104,7 @@ class ProcessTemplates:
         if former := self._latest.get(program):
             if not (former.link.is_closed or program.start.token in former.refused):
                 return former
-            program.failures += former.link.has_failed and not former.met_unsafe
+            program.failures += former.link.has_failed
             del self._latest[program]
         if program.failures >= FAILURES_MAX:
             return None
@@ -120,7 +118,9 @@ class ProcessTemplates:
 
     def _load(self, program: PythonProgram, order: TemplateOrder) -> _Template:
         idle = sorted((found for found in self._templates if found.link.idle_s), key=lambda found: -found.link.idle_s)
-        for template in idle[: max(0, len(self._templates) + 1 - TEMPLATES_MAX)]:
+        # One that is loading ahead of this program's calls would compete with the one that they need.
+        ahead = [found for found in idle if found.key == program.key and not found.link.is_ready]
+        for template in (*ahead, *idle[: max(0, len(self._templates) - len(ahead) + 1 - TEMPLATES_MAX)]):
             self._sources.end(template.link)
         if IS_DEBUGGING:
             log_debug("a template begins to import %s", order.modules)
@@ -142,7 +142,7 @@ class ProcessTemplates:
             case ("unsafe", module, reason):
                 if IS_DEBUGGING:
                     log_debug("worker processes import %s themselves, since it %s", module, reason)
-                self._unsafe[software, module], template.met_unsafe = time.monotonic(), True
+                self._unsafe[software, module] = time.monotonic()
             case ("refused", _, program, change):
                 if IS_DEBUGGING and template.link.is_usable:
                     log_debug("a template is outdated, because of %s", change or "a failed fork")

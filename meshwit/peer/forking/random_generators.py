@@ -7,6 +7,7 @@ system gets a new seed in each fork. For any other, only the import knows how to
 from __future__ import annotations
 
 import contextlib
+import os
 import random
 import sys
 import weakref
@@ -21,12 +22,21 @@ class RandomGenerators:
         self._of_python = weakref.WeakSet[random.Random]()
         self._of_numpy: list[Any] = []
         self._entropy: set[int] = set()
+        self._is_repeatable = True
 
     @contextlib.contextmanager
     def watch(self) -> Iterator[None]:
         """Surround the imports, to learn which seeds come from the system."""
         names: Any = vars(random)
-        seed, read_entropy = random.Random.seed, names["_urandom"]
+        seed, read_entropy, seed_global = random.Random.seed, names["_urandom"], random.seed
+
+        def note_global_seed(*arguments: Any, **named: Any) -> None:
+            self._is_repeatable = False
+            seed_global(*arguments, **named)
+
+        def note_identifier(size: int) -> bytes:
+            self._is_repeatable = False  # as for `uuid4`, whose result all forks would share
+            return bytes(read_entropy(size))
 
         def note_seed(generator: random.Random, a: Any = None, version: int = 2) -> None:
             (self._of_python.add if a is None else self._of_python.discard)(generator)
@@ -38,11 +48,13 @@ class RandomGenerators:
             return data
 
         random.Random.seed, names["_urandom"] = note_seed, note_entropy  # type: ignore[method-assign, assignment]
+        random.seed, os.urandom = note_global_seed, note_identifier
         yield
+        random.seed, os.urandom = seed_global, read_entropy
         random.Random.seed, names["_urandom"] = seed, read_entropy  # type: ignore[method-assign]
 
     def adopt(self, objects: Iterable[Any]) -> bool:
-        """Find the generators among new objects, and return whether all of them can be seeded again."""
+        """Find the generators among new objects, and return whether `reseed` does all that the imports would."""
         bit_generator = getattr(sys.modules.get("numpy.random"), "BitGenerator", None)
         kinds = (random.Random, bit_generator) if bit_generator else random.Random
         for found in (value for value in objects if issubclass(type(value), kinds)):
@@ -53,7 +65,7 @@ class RandomGenerators:
                 self._of_numpy.append(found)
             else:
                 return False
-        return True
+        return self._is_repeatable and not _has_chosen_global_seed()
 
     def reseed(self) -> None:
         """Call this in each fork. Python itself reseeds the functions of `random`."""
@@ -65,3 +77,12 @@ class RandomGenerators:
             numpy_random.seed()  # this also drops a normal deviate that it has kept
         if of_torch := getattr(sys.modules.get("torch"), "default_generator", None):
             of_torch.seed()
+
+
+def _has_chosen_global_seed() -> bool:
+    numpy_random, of_torch = (
+        sys.modules.get("numpy.random"),
+        getattr(sys.modules.get("torch"), "default_generator", None),
+    )
+    is_numpy_seeded = numpy_random is not None and numpy_random.get_bit_generator()._seed_seq is None
+    return is_numpy_seeded or (of_torch is not None and of_torch.initial_seed() < 2**32)  # the system's have 64 bits

@@ -12,8 +12,8 @@ from meshwit.codec import Buffer
 from meshwit.pycall.program_imports import ProgramImports, name_package
 from meshwit.workspace.file_view.call_protocol import ViewedPython
 
-FAILURES_MAX: Final = 2
-"""After this many of its templates have ended unexpectedly, a program does without."""
+FAILURES_MAX: Final = 3
+"""After this many of its templates have crashed or met an unsafe module, a program does without. It waits for each."""
 _OF_THE_SHELL: Final = frozenset({"PWD", "OLDPWD", "SHLVL", "_"})
 """A shell changes these from one command to the next."""
 
@@ -80,7 +80,13 @@ class PythonProgram:
     def select_modules(self, unsafe: Mapping[str, object]) -> tuple[str, ...]:
         """Return what a new template imports for it. Before its first calls, that is all that its code imports."""
         wanted = self.imports.stated if self.needed is None else self.needed
-        return tuple(name for name in wanted if not any(f"{name}.".startswith(f"{other}.") for other in unsafe))
+        selected = []
+        for name in wanted:
+            if not any(f"{name}.".startswith(f"{other}.") for other in unsafe):
+                selected.append(name)
+            elif name_package(name) in self.imports.for_effects:  # the later ones may depend on those
+                break
+        return tuple(selected)
 
     def accepts(self, modules: Sequence[str], unsafe: Mapping[str, object], *, is_ready: bool) -> bool:
         """Whether a template with its key and these modules should serve it.
@@ -88,10 +94,9 @@ class PythonProgram:
         Imports have side effects, so the template must have none that the program has not made.
         """
         wanted = set(map(name_package, self.select_modules(unsafe)))
-        is_worth_waiting = is_ready or bool(wanted) or not modules
-        return (
-            is_worth_waiting and self.imports.loaded.issuperset(modules) and wanted <= set(map(name_package, modules))
-        )
+        offered = set(map(name_package, modules))
+        # One that is still loading could keep the program waiting for packages that it does not need.
+        return self.imports.loaded.issuperset(modules) and (wanted <= offered if is_ready else wanted == offered)
 
     def order(self, unsafe: Mapping[str, object]) -> TemplateOrder:
         """Describe a new template for it."""

@@ -49,6 +49,7 @@ class _Template:
     def load(self) -> None:
         """Import the modules. Ends the process if one of them is unsafe."""
         order = self._order
+        importlib.import_module("multiprocessing.process")  # each worker replaces the key that this draws
         with (
             self._enter(order.program),
             _as_program(order),
@@ -147,12 +148,12 @@ def _as_program(order: TemplateOrder) -> Iterator[None]:
     """Within the block, this process has the variables, module path and thread limit of the program."""
     variables, path, arguments = dict(os.environ), sys.path[:], sys.argv[:]
     _set_variables(order.variables)
-    sys.path[:], sys.argv[1:] = [*order.path, *(entry for entry in path if entry not in order.path)], []
+    sys.path[:] = [*order.path, *(entry for entry in path if entry not in order.path)]
     THREADS.limit(order.cores)
     unbuffer_streams()  # a library may keep them for its log
     yield
     _set_variables(variables)
-    sys.path[:], sys.argv[:] = path, arguments
+    sys.path[:], sys.argv = path, arguments
 
 
 def _set_variables(variables: dict[str, str]) -> None:

@@ -1,7 +1,8 @@
 """Decides what follows when a Python call fails in a file view on this device. Shell.
 
 A step leaves its view if the caller's Python cannot serve it here. It then runs as it would on a device without views.
-A step whose call has changed the software only stops sharing that with other slots.
+A step whose call has changed the software, or whose processes do not start, first does without the software mount and
+without templates.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ class _Step:
     unshare: Callable[[], None] | None
     has_left: bool = False
     viewed_batches: set[int] = field(default_factory=set)
+    sharing_batches: set[int] = field(default_factory=set)
     outdated: Counter[int] = field(default_factory=Counter)
     reported: set[str] = field(default_factory=set)
 
@@ -75,11 +77,13 @@ class StepViews:
         """Note that a batch goes to the pool."""
         if (step := self._steps.get(number)) and not step.has_left:
             step.viewed_batches.add(batch)
+            step.sharing_batches.update([batch] if step.unshare else ())
 
     def forget_batch(self, number: int, batch: int) -> None:
         """Note that a batch has ended."""
         if step := self._steps.get(number):
             step.viewed_batches.discard(batch)
+            step.sharing_batches.discard(batch)
 
     def screened(self, number: int, batch: int, failures: Mapping[int, TaskFailure]) -> dict[int, TaskFailure]:
         """Mark the failures after which the call is simply repeated."""
@@ -91,7 +95,9 @@ class StepViews:
                 self._refuse(number, "has a processor that lacks an instruction of the caller's software")
             elif failure.type.endswith("OutdatedForeignFileError") and step.outdated[item] < OUTDATED_MAX:
                 step.outdated[item] += 1
-            elif failure.type.endswith(_OF_SOFTWARE):
+            elif failure.type.endswith(_OF_SOFTWARE) or (
+                failure.kind == "unstartable" and batch in step.sharing_batches
+            ):
                 if (unshare := step.unshare) and not step.has_left:
                     step.unshare = None
                     unshare()

@@ -558,12 +558,16 @@ class WorkerService:
             kept_for = None if opened.resources.gpu_count else shape
             prepare(fields, partial(WorkerPool, 1, viewed=fork, **self._pool_options), kept_for=kept_for)
 
-        may_leave = is_home or not calling.view.terms.is_required
-        unshare = partial(prepare_views, viewed, None)
-        self._views.open(step.number, leave if may_leave else None, unshare, is_last_resort=is_home or calling.is_away)
         # A named map must observe all that its calls read, and the others cannot be repeated.
-        if calling.traces_inputs or calling.is_away or viewed.is_training or opened.once:
-            unshare()
+        may_share = not (calling.traces_inputs or calling.is_away or viewed.is_training or opened.once)
+        self._views.open(
+            step.number,
+            leave if is_home or not calling.view.terms.is_required else None,
+            partial(prepare_views, viewed, None) if may_share else None,
+            is_last_resort=is_home or calling.is_away,
+        )
+        if not may_share:
+            prepare_views(viewed, None)
             return
         shared = msgspec.structs.replace(viewed, shares_software=UNGUARDED not in self.capabilities, job=opened.job)
         # A template outlasts its first program, so it asks through whichever step of that leader is running.

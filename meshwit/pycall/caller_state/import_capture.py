@@ -16,7 +16,7 @@ from functools import lru_cache
 from types import ModuleType
 from typing import Final, NamedTuple
 
-from meshwit.pycall.caller_state.main_imports import list_main_sources
+from meshwit.pycall.caller_state.main_imports import MAIN_IMPORTS, list_main_sources
 from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.pycall.pickling.package_versions import is_installed_module
 from meshwit.pycall.program_imports import ProgramImports, list_names, name_package
@@ -63,8 +63,10 @@ def describe_imports(
     by_own_package = {name: reached & packages for name, reached in _follow_imports(facts).items()}
     imports = ProgramImports(frozenset(loaded), tuple(name for name in loaded if name in stated), by_own_package)
     in_main = {entry.module for entry in main.imports if imports_main and not entry.is_in_function}
-    always = imports.find_packages(in_initializer | in_main)
-    return ProgramImports(imports.loaded, imports.stated, by_own_package, always, tuple(own_path))
+    effects = [entry for entry in MAIN_IMPORTS.current() if entry.is_unused or entry.extends]
+    always = imports.find_packages(in_initializer | in_main | {entry.module for entry in effects if entry.is_unused})
+    for_effects = {name_package(entry.module): entry.extends for entry in effects}
+    return ProgramImports(imports.loaded, imports.stated, by_own_package, always, tuple(own_path), for_effects)
 
 
 def _as_text(source: str | bytes) -> str:

@@ -34,12 +34,17 @@ class CallHandlers(NamedTuple):
         release: frees a process that a program is about to trace, since a process can have only one tracer.
         note_move: receives the old and the new path before a program renames a file or links to it.
         may_write: False if a program must be told that a path is not writable, whatever the kernel would say.
+        note_interruption: called if a signal has ended the wait of a call, which may then have failed with EINTR.
+            None if only calls wait that can fail like this anyway.
+        has_ended: whether the view has been closed.
     """
 
     may_connect: Callable[[TcpServer], bool]
     release: Callable[[int], None]
     note_move: Callable[[bytes, bytes], None]
     may_write: Callable[[bytes], bool]
+    note_interruption: Callable[[], None] | None
+    has_ended: Callable[[], bool]
 
 
 def answer_calls(notifications: int, handlers: CallHandlers) -> None:
@@ -47,15 +52,26 @@ def answer_calls(notifications: int, handlers: CallHandlers) -> None:
     poll = select.poll()
     poll.register(notifications, select.POLLIN)
     with open(notifications, "rb", buffering=0):
-        # The kernel reports POLLHUP once no process uses the filter.
-        while poll.poll()[0][1] == select.POLLIN:
-            with contextlib.suppress(OSError):  # the call was interrupted
-                fcntl.ioctl(notifications, _RECEIVE, request := bytearray(_REQUEST.size))
-                key, thread, call, *arguments = _REQUEST.unpack(request)
-                error = 0
-                with contextlib.suppress(OSError, OverflowError):  # the kernel reports a bad argument itself
-                    error = _judge(handlers, thread, call, arguments)
-                fcntl.ioctl(notifications, _SEND, _RESPONSE.pack(key, 0, -error, 0 if error else _CONTINUE))
+        # Only a blocking receive reports a call that was interrupted before it could be received.
+        while (handlers.note_interruption or poll.poll()[0][1] == select.POLLIN) and not handlers.has_ended():
+            try:
+                _answer_next(notifications, handlers)
+            except InterruptedError:
+                continue
+            except OSError:
+                if any(events & select.POLLHUP for _, events in poll.poll(0)):  # no process uses the filter any more
+                    return
+                if handlers.note_interruption:
+                    handlers.note_interruption()
+
+
+def _answer_next(notifications: int, handlers: CallHandlers) -> None:
+    fcntl.ioctl(notifications, _RECEIVE, request := bytearray(_REQUEST.size))
+    key, thread, call, *arguments = _REQUEST.unpack(request)
+    error = 0
+    with contextlib.suppress(OSError, OverflowError):  # the kernel reports a bad argument itself
+        error = _judge(handlers, thread, call, arguments)
+    fcntl.ioctl(notifications, _SEND, _RESPONSE.pack(key, 0, -error, 0 if error else _CONTINUE))
 
 
 def _judge(handlers: CallHandlers, thread: int, call: int, arguments: Sequence[int]) -> int:

@@ -125,6 +125,7 @@ class ViewLauncher:
                 else:
                     _libc.syncfs(self._root)
         self._clear()
+        os.access("/proc", os.W_OK)  # this wakes `answer_calls`, which the kernel does only from Linux 6.11 on
 
     def _handle_command(self, message: tuple[Any, ...], descriptors: list[int]) -> None:
         action, *arguments = message
@@ -228,9 +229,11 @@ class ViewLauncher:
         seccomp = _SECCOMP[system.machine][0]
         steps = _build_filter(system.machine, connections, changes, is_watching=self._is_watching)
         code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
-        set_filter, with_listener_at_full_speed = 1, 12
+        set_filter, with_listener_at_full_speed, waits_killably = 1, 12, 32
         program = struct.pack("HP", len(steps), ctypes.addressof(code))
-        listener = _call("syscall", ctypes.c_long(seccomp), set_filter, with_listener_at_full_speed, program)
+        # From Linux 5.19 on, a signal need not interrupt a call that the server has begun to answer.
+        flags = with_listener_at_full_speed | (waits_killably if version >= [5, 19] else 0)
+        listener = _call("syscall", ctypes.c_long(seccomp), set_filter, flags, program)
         send_message(self._channel, ("intercepting",), [listener])
         os.close(listener)
 

@@ -99,7 +99,7 @@ class _CallServer:
             binds_libraries=python.is_home and not python.trace,  # they need to be observed only to be sent ahead
             shared_software=find_shareable(caller.folder, profile.roots) if python.shares_software else frozenset(),
         )
-        software = SoftwareLink(BeginTask(python.job, access=python.access), worker) if shape.shared_software else None
+        software = SoftwareLink(self._describe_task(python.job), worker) if shape.shared_software else None
         source = self._source = _choose_source(python, self._link)
         self._stamps = ViewedStamps(source, profile.roots or NO_ROOTS) if python.traces_inputs else None
         self._servers: set[str] = set()
@@ -119,6 +119,9 @@ class _CallServer:
         self.view.on_use = self._raise_flag
         self._raise_flag()
 
+    def _describe_task(self, job: str) -> BeginTask:
+        return BeginTask(job, access=self._python.access, is_followed=not self._python.is_template)
+
     def _raise_flag(self) -> None:
         """Have the running call validated. The worker process reads this byte, so other calls save a round trip."""
         self._flag[0] = 1
@@ -131,9 +134,7 @@ class _CallServer:
     def handle_command(self, message: tuple[Any, ...]) -> tuple[Any, ...]:
         match message:
             case ("begin", bytes(folder), job):
-                if self.view.software and (
-                    fault := self.view.software.begin(BeginTask(job, access=self._python.access))
-                ):
+                if self.view.software and (fault := self.view.software.begin(self._describe_task(job))):
                     self.view.fail(fault)
                 try:
                     self.view.begin(folder, job, self._roots)

@@ -34,7 +34,7 @@ from meshwit.workspace.file_view.live.filesystem import LiveFilesystem
 from meshwit.workspace.file_view.live.publisher import LivePublisher
 from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, PrivateMemory, describe_memory_use
-from meshwit.workspace.file_view.queries import CheckPort, FileBlocks, ViewFaultError, join_path
+from meshwit.workspace.file_view.queries import CheckPort, FileBlocks, SharingFaultError, ViewFaultError, join_path
 from meshwit.workspace.file_view.read_tracking import TaskRecord
 from meshwit.workspace.file_view.software.link import NoSharingError, SoftwareLink, is_within
 from meshwit.workspace.file_view.software.messages import SOFTWARE_CURRENT_S, SoftwareShape, TaskNotice
@@ -149,7 +149,7 @@ class MountedView:
         self._importers: set[tuple[int, bytes]] = set()
         self._job: object = None
         self._refreshed_at = time.monotonic()
-        self._writes_through = self.intercepts_calls = False
+        self._writes_through = self.intercepts_calls = self._is_closed = False
         self.live: LivePublisher | None = None
         self._memory: PrivateMemory | None = None
         with contextlib.ExitStack() as stack:
@@ -283,6 +283,7 @@ class MountedView:
 
     def close(self) -> None:
         """End the view's processes, and delete its files."""
+        self._is_closed = True
         self._stack.close()
 
     def intercept_calls(self, check: Callable[[CheckPort], object] | None) -> None:
@@ -311,12 +312,21 @@ class MountedView:
             if self.software:
                 raise NoSharingError(reason) from None
             return
-        arguments = (
-            notifications,
-            CallHandlers(is_allowed, self.launcher.release_process, self._check_move, self._may_write),
+        handlers = CallHandlers(
+            may_connect=is_allowed,
+            release=self.launcher.release_process,
+            note_move=self._check_move,
+            may_write=self._may_write,
+            note_interruption=self._note_interruption if self.software else None,
+            has_ended=lambda: self._is_closed,
         )
+        arguments = notifications, handlers
         threading.Thread(target=answer_calls, args=arguments, name="meshwit-calls", daemon=True).start()
         self.intercepts_calls = True
+
+    def _note_interruption(self) -> None:
+        """Without the mount, a signal could not have made a rename or an `access` fail."""
+        self._note_error(SharingFaultError("got a signal while it renamed or tested a file"))
 
     def _check_move(self, old: bytes, new: bytes) -> None:
         assert self.software is not None

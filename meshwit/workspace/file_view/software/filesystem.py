@@ -238,8 +238,11 @@ class SoftwareFilesystem:
         assert found.status is not None
         if not (rights := self._rights(found)) & MAY_READ:  # at the caller, opening it would have failed
             _refuse_use("tried to read", found)
-        if found.mode & 0o111:
-            check_program(found, rights)
+        try:
+            if found.mode & 0o111:
+                check_program(found, rights)
+        except ViewFaultError:  # only a view that sees `open` can tell whether it is run or merely read
+            _refuse_use("used the special program", found)
         found.read_blocks.update(range(offset // BLOCK_BYTES, count_blocks(offset + size)))
         self._read.add(found)
         return self._source.read(found.origin, found.status, offset, size)

@@ -47,12 +47,14 @@ class SharingView:
 
     Attributes:
         began, stalled_s, fetched_bytes, may_give_back: of its current task; see `RemoteFiles`.
+        is_active: it has begun a task or made a request since it last finished one.
     """
 
     def __init__(self, request: JoinMount, notices: socket.socket) -> None:
         self.folders, self.namespace = request.folders, _identify_namespace(request.process)
         self.task, self.link = request.task, None if request.task.access is None else PeerLink(request.task.access)
         self.began, self.stalled_s, self.fetched_bytes, self.may_give_back = 0.0, 0.0, 0, False
+        self.is_active = True
         self.bytecode: list[ViewNode] = []
         self._notices = notices
         notices.settimeout(NOTICE_S)
@@ -62,7 +64,7 @@ class SharingView:
         if self.link is not None and task.access is not None and task.access != self.link.access:
             self.link.close()
             self.link = PeerLink(task.access)
-        self.task, self.may_give_back = task, task.may_give_back
+        self.task, self.may_give_back, self.is_active = task, task.may_give_back, True
         self.began, self.stalled_s, self.fetched_bytes = time.monotonic(), 0.0, 0
 
     def notify(self, notice: TaskNotice) -> None:
@@ -176,7 +178,7 @@ class SoftwareMount:
     def finish(self, view: SharingView) -> SoftwareUse:
         """End the task of a view."""
         with self._lock:
-            written, view.bytecode = view.bytecode, []
+            written, view.bytecode, view.is_active = view.bytecode, [], False
             bytecode = list(filter(None, map(self._files.describe_bytecode, written)))
             unsettled, self._files.unsettled = self._files.unsettled, set()
             blocks = self._files.take_read_blocks()
@@ -205,7 +207,11 @@ class SoftwareMount:
             self._requester = self.views.get(_identify_namespace(self._files.thread))
         except OSError:
             self._requester = None
-        self._work_for(self._requester or next(reversed(self.views.values()), None))
+        if self._requester is not None:
+            self._requester.is_active = True
+        # The peer answers only for a job that is running.
+        latest = max(reversed(self.views.values()), key=lambda view: view.is_active, default=None)
+        self._work_for(self._requester or latest)
 
     def end_request(self) -> None:
         """Charge the waiting to all tasks of the job, since they wait for the same pages, and release the lock."""
@@ -227,7 +233,8 @@ class SoftwareMount:
 
     def _list_concerned(self) -> Iterable[SharingView]:
         """A program with a mount namespace of its own, such as a sandbox, could belong to any task."""
-        return [self._requester] if self._requester else self.views.values()
+        busy = [view for view in self.views.values() if view.is_active or view.task.is_followed]
+        return [self._requester] if self._requester else busy
 
     def note_locker(self) -> None:
         """See `Requester`."""
