@@ -236,7 +236,7 @@ def for_installed(names):
 def test_libraries_with_threads_work(programs, name):
     head = f"import {name}" + ".datasets" * (name == "onnxruntime")
     assert programs.agree(head, LIBRARIES[name], options="cores=2") == 1
-    assert programs.is_forked(name) or name == "onnxruntime"  # its import may start a thread
+    assert programs.is_forked(name) or name in ("onnxruntime", "polars")  # their imports start a thread
     if size := POOL_SIZES.get(name):
         assert programs.agree(head, size) == 1
 

@@ -71,7 +71,10 @@ def _answer_next(notifications: int, handlers: CallHandlers) -> None:
     error = 0
     with contextlib.suppress(OSError, OverflowError):  # the kernel reports a bad argument itself
         error = _judge(handlers, thread, call, arguments)
-    fcntl.ioctl(notifications, _SEND, _RESPONSE.pack(key, 0, -error, 0 if error else _CONTINUE))
+    machine = os.uname().machine
+    is_change = call in ACCESSES[machine] or any(call in numbers for numbers in MOVES[machine])
+    with contextlib.suppress(*([] if is_change else [OSError])):  # `release` itself interrupts the call
+        fcntl.ioctl(notifications, _SEND, _RESPONSE.pack(key, 0, -error, 0 if error else _CONTINUE))
 
 
 def _judge(handlers: CallHandlers, thread: int, call: int, arguments: Sequence[int]) -> int:

@@ -232,7 +232,8 @@ class ViewLauncher:
         set_filter, with_listener_at_full_speed, waits_killably = 1, 12, 32
         program = struct.pack("HP", len(steps), ctypes.addressof(code))
         # From Linux 5.19 on, a signal need not interrupt a call that the server has begun to answer.
-        flags = with_listener_at_full_speed | (waits_killably if version >= [5, 19] else 0)
+        # But `_release` must be able to interrupt one.
+        flags = with_listener_at_full_speed | (waits_killably if version >= [5, 19] and not self._is_watching else 0)
         listener = _call("syscall", ctypes.c_long(seccomp), set_filter, flags, program)
         send_message(self._channel, ("intercepting",), [listener])
         os.close(listener)
