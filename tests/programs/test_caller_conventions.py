@@ -19,7 +19,7 @@ from tests.workspace.disk_images import exfat_card
 
 long = pytest.mark.long
 COMPARE = """
-import glob, multiprocessing, os, shutil, sys
+import glob, multiprocessing, os, shutil, sys, time
 from os import listdir
 from pathlib import Path
 import meshwit
@@ -50,7 +50,8 @@ IN_ANY_CASE = {
         "os.rename(out + '.txt', out + '.TXT'); return os.path.exists(out + '.Txt'), len(glob.glob(out + '.T*'))",
         "(True, 1)",
     ),
-    "remove": ("shutil.rmtree(out.upper() + '.D'); return os.path.exists(out + '.d/f')", "False"),
+    # The kernel keeps the names of this FUSE disk for a second, each spelling on its own.
+    "remove": ("shutil.rmtree(out.upper() + '.D'); time.sleep(1.5); return os.path.exists(out + '.d/f')", "False"),
 }
 
 

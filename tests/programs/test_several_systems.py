@@ -44,7 +44,7 @@ def as_job(kind, command):
         step = f'Grid.ForEach(n in [1, 2, 3, 4, 5, 6]) => Program.Run(\\"{command}\\", n)'
         return f'echo "Job:Main() {{ MapCollection:a = {step}; MapCollection:b = {step}; }}" > j.wit; meshwit run j.wit'
     line = f"'{command}' ::: 1 2 3 4 5 6"
-    return f"each {line}" if kind == "attached" else f"meshwit result $(each --detach {line})"
+    return f"each {line}" if kind == "attached" else f"meshwit result --wait $(each --detach {line})"
 
 
 @pytest.mark.parametrize(
