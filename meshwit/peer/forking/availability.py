@@ -1,18 +1,25 @@
-"""Whether this system forks its worker processes. It imports quickly on every system."""
+"""Whether this system forks its worker processes. Unlike most of this package, it can be imported on every system."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Protocol
 
 from meshwit.lazy import lazy_module
+from meshwit.peer.exec.process_start import ChildProcess
 from meshwit.system import SYSTEM
 
-if TYPE_CHECKING:
-    from meshwit.peer.forking import process_sources
-else:
-    process_sources = lazy_module("meshwit.peer.forking.process_sources")
+_process_sources = lazy_module("meshwit.peer.forking.process_sources")
 
 
-def open_sources(*modules: str) -> process_sources.ProcessSources | None:
+class ForkSources(Protocol):
+    """What the owner of a pool needs of `ProcessSources`, where the methods are described."""
+
+    def start_worker(self, descriptors: Sequence[int], directory: Path, /) -> ChildProcess: ...
+    async def close(self) -> None: ...
+
+
+def open_sources(*modules: str) -> ForkSources | None:
     """Return sources whose server imports these modules. Only Linux has them: the libraries of macOS forbid forks."""
-    return process_sources.ProcessSources(modules) if SYSTEM.name == "linux" else None
+    return _process_sources.ProcessSources(modules) if SYSTEM.name == "linux" else None

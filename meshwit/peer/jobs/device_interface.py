@@ -17,6 +17,7 @@ from meshwit.lang import compiled_script as ir
 from meshwit.model.ids import PeerId
 from meshwit.peer.exec.dedicated.pool_set import TaskPool
 from meshwit.peer.exec.dedicated.sandbox import Sandbox
+from meshwit.peer.forking.availability import ForkSources
 from meshwit.peer.leader.process.runtime import ScriptHost, ScriptRuntime
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.protocol.messages import PeerMessage
@@ -26,7 +27,6 @@ from meshwit.plugins.registry import Registry
 from meshwit.requirements.resources import NO_SUPPLY, ResourceSupply
 
 if TYPE_CHECKING:
-    from meshwit.peer.forking.process_sources import ProcessSources
     from meshwit.peer.replication.store.history_store import HistoryStore
     from meshwit.peer.replication.store.job_store import JobStorage
 
@@ -99,7 +99,7 @@ class JobDevice(msgspec.Struct, frozen=True):
     allow_pickle: bool = False
     supply: ResourceSupply = NO_SUPPLY
     pool_options: Mapping[str, Any] | None = None
-    sources: ProcessSources | None = None
+    sources: ForkSources | None = None
     sandbox: Sandbox | None = None
     controllers: Mapping[str, str] | None = None
     package_change: Callable[[Sequence[str], str], str] = lambda *_: ""

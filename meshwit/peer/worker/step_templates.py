@@ -4,23 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
 import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.lazy import lazy_module
 from meshwit.peer.exec.process_start import Fork
+from meshwit.peer.forking.availability import ForkSources
 from meshwit.peer.forking.template_choice import ProgramStart, PythonProgram
 from meshwit.peer.protocol.tasks import OpenStep
 from meshwit.pycall.program_imports import ProgramImports
 from meshwit.workspace.file_view.call_protocol import ViewedPython
 
-if TYPE_CHECKING:
-    from meshwit.peer.forking import process_templates
-    from meshwit.peer.forking.process_sources import ProcessSources
-else:
-    process_templates = lazy_module("meshwit.peer.forking.process_templates")
+_process_templates = lazy_module("meshwit.peer.forking.process_templates")  # it exists only on Linux
 
 
 class StepTemplates:
@@ -31,8 +27,8 @@ class StepTemplates:
         scratch: a folder for temporary files.
     """
 
-    def __init__(self, sources: ProcessSources | None, scratch: str) -> None:
-        self._templates = process_templates.ProcessTemplates(sources, scratch) if sources else None
+    def __init__(self, sources: ForkSources | None, scratch: str) -> None:
+        self._templates = _process_templates.ProcessTemplates(sources, scratch) if sources else None
         self._programs: dict[int, PythonProgram] = {}
 
     def open_at_home(self, number: int, opened: OpenStep) -> None:

@@ -10,7 +10,7 @@ import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, assert_never
+from typing import Any, assert_never
 
 import msgspec
 
@@ -26,6 +26,7 @@ from meshwit.peer.exec.dedicated.pool_set import PoolSet, TaskPool
 from meshwit.peer.exec.dedicated.sandbox import Sandbox
 from meshwit.peer.exec.dedicated.sandbox_pool import SandboxPool
 from meshwit.peer.exec.pool import WorkerPool, count_processes_max
+from meshwit.peer.forking.availability import ForkSources
 from meshwit.peer.policy.job_policy import JobPolicy
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.sending import MessageSender
@@ -67,9 +68,6 @@ from meshwit.workspace.file_view.call_protocol import TEMPLATE, ViewedPython
 from meshwit.workspace.file_view.credentials import find_missing_path
 from meshwit.workspace.file_view.view_or_copy import explain_copying
 from meshwit.workspace.file_view.view_variables import select_own
-
-if TYPE_CHECKING:
-    from meshwit.peer.forking.process_sources import ProcessSources
 
 Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
@@ -125,7 +123,7 @@ class WorkerService:
         policy: JobPolicy | None = None,
         supply: ResourceSupply = NO_SUPPLY,
         pool_options: Mapping[str, Any] | None = None,
-        sources: ProcessSources | None = None,
+        sources: ForkSources | None = None,
         sandbox: Sandbox | None = None,
     ) -> None:
         self.host = TaskHost(me, pool.size, pool.memory_max_bytes)
