@@ -9,7 +9,7 @@ import sys
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING, ClassVar
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
@@ -18,6 +18,7 @@ from meshwit.system.mounting.launcher_client import LauncherLink
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry
 from meshwit.workspace.file_view.queries import SharingFaultError, ViewFaultError
 from meshwit.workspace.file_view.software.messages import (
+    MOUNT_LOST,
     BeginTask,
     FinishTask,
     JoinMount,
@@ -31,8 +32,6 @@ from meshwit.workspace.file_view.software.messages import (
 from meshwit.workspace.observations import Observation, TaskObservations, ViewFault
 from meshwit.workspace.path_kinds import NO_ROOTS, PathRoots
 from meshwit.workspace.paths import display_path
-
-_LOST: Final = SharingFaultError("lost the mount of its software").fault
 
 
 class NoSharingError(Exception):
@@ -159,7 +158,7 @@ class SoftwareLink:
             send(self._requests, message)
             return receive(self._requests)[0]
         except OSError:
-            self.fault = self.fault or _LOST
+            self.fault = self.fault or MOUNT_LOST
             return None
 
     def _take_notices(self, notices: socket.socket) -> None:
@@ -168,5 +167,5 @@ class SoftwareLink:
                 self.fault = self.fault or (notice.fault if notice.is_lasting else None)
                 self.on_notice(notice)
                 send(notices, notice)
-        self.fault = self.fault or _LOST
+        self.fault = self.fault or MOUNT_LOST
         self.on_notice(TaskNotice(self.fault, is_lasting=True))

@@ -13,10 +13,14 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system.mounting import launcher
 from meshwit.workspace.file_view.availability import ViewAccess
+from meshwit.workspace.file_view.queries import SharingFaultError
 from meshwit.workspace.observations import FileStatus, ViewFault
 
 SOFTWARE_CURRENT_S: Final = 30.0
 """Within a job, the software is compared with the caller's this often."""
+
+MOUNT_LOST: Final = SharingFaultError("lost the mount of its software").fault
+"""The fault of a task whose mount has ended, whichever side notices it."""
 
 
 class SoftwareShape(msgspec.Struct, frozen=True):

@@ -25,6 +25,7 @@ from meshwit.workspace.file_view.queries import ReportReads, SharingFaultError, 
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.workspace.file_view.software.filesystem import SoftwareFilesystem, SpoiledPagesError
 from meshwit.workspace.file_view.software.messages import (
+    MOUNT_LOST,
     SOFTWARE_CURRENT_S,
     BeginTask,
     JoinMount,
@@ -120,7 +121,7 @@ class SoftwareMount:
         try:
             self._connection.serve()
         finally:  # whatever has ended it, no process may keep waiting
-            self.fault = self.fault or SharingFaultError("lost the mount of its software").fault
+            self.fault = self.fault or MOUNT_LOST
             os.close(device)
             remove_tree(self._private)
 
