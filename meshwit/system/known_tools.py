@@ -144,6 +144,11 @@ FOLDER_WALKERS: Final = KnownTools(
     "Tools that use every name of a folder that they list.",
     "du, find, ls, rsync, tar, tree, zip",
 )
+ONE_DISK_WALKERS: Final = KnownTools(
+    "Tools that skip other mounts. They do without the shared software if they come across it.",
+    """find -xdev (*), find -mount (*), cp -x (-? --*), du -x (-? --*), ncdu -x (-? --*), rsync -x (-? --*),
+    tree -x (-? --*), * --one-file-system (*)""",
+)
 COMPILERS: Final = KnownTools(
     "The parts of a compiler. They test for the file after `-o`, but replace it anyway.",
     "gcc, g++, cc, c++, cpp, cc1, cc1plus, gfortran, f951, collect2, lto1, lto-wrapper, as, ld, ld.bfd, ld.gold",

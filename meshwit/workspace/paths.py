@@ -39,6 +39,11 @@ def parents(path: bytes) -> Iterator[bytes]:
         yield path[:end]
 
 
+def is_within(path: bytes, *folders: bytes) -> bool:
+    """Whether a path is one of the folders, or below one. Links are not followed."""
+    return any((path + b"/").startswith(folder.removesuffix(b"/") + b"/") for folder in folders)
+
+
 def is_bytecode(path: bytes) -> bool:
     """True for Python's cache folders and their contents, of which any version will do."""
     return CACHE_FOLDER.encode() in path.split(b"/")

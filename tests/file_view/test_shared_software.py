@@ -24,6 +24,8 @@ WRITES = {
     "append": f"echo more >> {TABLE}; true",
     "overwrite in place": f"echo -n x | dd of={TABLE} conv=notrunc status=none; true",
     "mapping": f"python -c \"import mmap; f = open('{TABLE}', 'r+b'); mmap.mmap(f.fileno(), 0)[:1] = b'x'\"; true",
+    "one disk": "find . -xdev -name table.txt; du -ax | grep -c table.txt",
+    "archive of one disk": "tar --one-file-system -cf - . | tar -tf - | grep table.txt",
     "truncate": f": > {TABLE}; true",
     "chmod": f"chmod 600 {TABLE}; true",
     "remove": f"rm -rf {PACKAGES}/tool/__init__.py {PACKAGES}/tests.pth; true",
@@ -152,6 +154,24 @@ with meshwit.Executor(requires="not home") as executor:
     list(executor.map(write, range(6)))
 """)
     assert away(f"{ACTIVATE}; python program.py; cat {PACKAGES}/tool/?.txt").stdout == "1" * 6
+
+
+@pytest.mark.parametrize("mapping", ["mmap.mmap(os.open(path, os.O_RDWR), 0)", "numpy.memmap(path, mode='r+').data"])
+def test_a_call_that_keeps_a_map_of_its_environment_does_not_lose_its_write(desk, away, mapping):
+    make_environment(desk, away, FILES)
+    (away.folder / "program.py").write_text(f"""
+import meshwit, mmap, numpy, os, sys
+def write(path):
+    sys.kept = {mapping}
+    sys.kept[:1] = b"x"
+with meshwit.Executor() as executor:
+    away = executor.options(requires="not home")
+    print(away.submit(write, "{TABLE}").exception())
+    print(away.submit(lambda: open("{TABLE}").read()).result())
+    executor.submit(write, "{TABLE}").result()
+""")
+    refusal, *contents = away(f"{ACTIVATE}; python program.py; cat {TABLE}").stdout.splitlines()
+    assert "needs the caller's device" in refusal and contents == ["0123456789", "x123456789"]
 
 
 def test_runs_outlive_the_keeper(desk, away):

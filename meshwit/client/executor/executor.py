@@ -327,7 +327,7 @@ class Executor(FuturesExecutor):
         return future
 
     def _submit(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
-        self._preloading.cancel()
+        self._preloading.cancel()  # these calls show what is needed, even if they take long to pickle
         if isinstance(series.function, str):
             futures = self._streams.call_activity(series, calls, places)
         else:

@@ -21,8 +21,9 @@ EARLY_MAX: Final = 4
 WORKER_MODULE: Final = "meshwit.peer.exec.worker_main"
 FORK_SERVER: Final = "forks"
 """The first argument with which that module becomes the device's fork server."""
+USUAL_LOADER: Final = "meshwit.peer.exec.task_loader"
 USUAL_MODULES: Final = (
-    "meshwit.peer.exec.task_loader",
+    USUAL_LOADER,
     "meshwit.plugins.python",
     "meshwit.plugins.variables",
     "meshwit.pycall.worker.task_logging",
@@ -58,8 +59,8 @@ class ChildProcess(Protocol):
     def kill(self) -> None: ...
 
 
-Fork: TypeAlias = Callable[[Sequence[int], Path], ChildProcess]
-"""Starts a worker process, given its standard streams and lifeline, and the folder of its pool. Raises OSError."""
+Fork: TypeAlias = Callable[[Path, Sequence[int]], ChildProcess]
+"""Starts a worker process, given the folder of its pool, and its standard streams and lifeline. Raises OSError."""
 
 
 class StartedProcess(NamedTuple):

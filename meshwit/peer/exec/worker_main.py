@@ -56,7 +56,7 @@ from meshwit.peer.exec.messages import (
     read_to_worker,
     write_message,
 )
-from meshwit.peer.exec.process_start import FORK_SERVER, USUAL_MODULES
+from meshwit.peer.exec.process_start import FORK_SERVER, USUAL_LOADER, USUAL_MODULES
 from meshwit.peer.exec.shared_memory import Segments
 from meshwit.peer.exec.task_failures import failure_of
 from meshwit.pycall.pickling.call_loading import CallLoading, CallWithdrawn
@@ -67,7 +67,6 @@ from meshwit.workspace.file_view.call_protocol import TEMPLATE
 FLUSH_NS: Final = 5_000_000
 """Results are held back for at most about this long, provided that tasks end."""
 _POOL: Final = "pool"
-_USUAL_LOADER: Final = "meshwit.peer.exec.task_loader"
 
 
 class WorkerConfig(msgspec.Struct, frozen=True):
@@ -473,7 +472,7 @@ def _read_config(descriptor: int) -> WorkerConfig | None:
     return msgspec.json.decode(parts[1], type=WorkerConfig)
 
 
-def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUAL_LOADER) -> None:
+def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = USUAL_LOADER) -> None:
     """Start as a worker process: move the pipes out of reach of user code, then serve."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     role = sys.argv[1]

@@ -55,9 +55,10 @@ class WorkerProcess:
         *,
         pipe_threads: bool | None = None,
         fork: process_start.Fork | None = None,
+        takes_early: bool = False,
     ) -> None:
         """Start the process, which blocks for about a millisecond. Raises OSError."""
-        self.name, self._fork = name, fork
+        self.name, self._fork, self._takes_early = name, fork, takes_early
         self._loop = asyncio.get_running_loop()
         self._on_frame = on_frame
         self._on_exit = on_exit
@@ -87,9 +88,8 @@ class WorkerProcess:
             self.page = ProgressPage(self._page_path, create=True)
             ours.callback(self._clean)
             with capture_path.open("xb") as capture:
-                venv, takes_early = config.pop("venv", None), config.pop("takes_early", False)
-                fork = self._fork and partial(_call_fork, self._fork, directory)
-                early = process_start.take_early() if takes_early else None
+                venv, fork = config.pop("venv", None), self._fork and partial(self._fork, directory)
+                early = process_start.take_early() if self._takes_early else None
                 started = early or process_start.start(capture, venv=venv, fork=fork)
             ours.pop_all()
         return started
@@ -257,10 +257,6 @@ class WorkerProcess:
                 path.unlink()
 
 
-def _call_fork(fork: process_start.Fork, directory: Path, descriptors: Sequence[int]) -> process_start.ChildProcess:
-    return fork(descriptors, directory)
-
-
 class BusyWorker(NamedTuple):
     """The task of a busy worker process when it was observed.
 
@@ -308,13 +304,14 @@ class WorkerSupervisor:
         self._directory.restore()
         name = f"w{next(self._names)}"
         self.workers[slot] = self.make_process(
-            {**self._config, "segments_name": name, "takes_early": takes_early},
+            {**self._config, "segments_name": name},
             self._directory.path,
             name,
             partial(self._on_frame, slot),
             partial(self._handle_exit, slot),
             pipe_threads=self._pipe_threads,
             fork=fork,
+            takes_early=takes_early,
         )
 
     def look(self, memory_max_bytes: Callable[[int], int | None]) -> list[BusyWorker]:

@@ -66,7 +66,7 @@ class ProcessSources:
 
     # --- processes -------------------------------------------------------------------------------------------------
 
-    def start_worker(self, descriptors: Sequence[int], _directory: Path) -> RequestedProcess:
+    def start_worker(self, _directory: Path, descriptors: Sequence[int]) -> RequestedProcess:
         """A `Fork` for an ordinary worker process."""
         (process := RequestedProcess(descriptors, self.place_worker)).place()
         return process

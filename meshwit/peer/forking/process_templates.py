@@ -57,7 +57,7 @@ class ProcessTemplates:
 
     def preload(self, program: PythonProgram) -> None:
         """Begin to load a template for a program, if there is none."""
-        if program.select_modules(self._list_unsafe(program)) or program.viewed:
+        if program.viewed or self.is_useful(program):
             with contextlib.suppress(OSError):
                 self._find(program)
 
@@ -65,7 +65,7 @@ class ProcessTemplates:
         """Whether a program's calls need any module that a template can import."""
         return bool(program.select_modules(self._list_unsafe(program)))
 
-    def start_at_home(self, program: PythonProgram, descriptors: Sequence[int], _directory: Path) -> RequestedProcess:
+    def start_at_home(self, program: PythonProgram, _directory: Path, descriptors: Sequence[int]) -> RequestedProcess:
         """A `Fork` for a program of this device."""
 
         def place(process: RequestedProcess) -> None:
@@ -76,7 +76,7 @@ class ProcessTemplates:
         return process
 
     def start_in_view(
-        self, python: ViewedPython, program: PythonProgram | None, descriptors: Sequence[int], directory: Path
+        self, python: ViewedPython, program: PythonProgram | None, directory: Path, descriptors: Sequence[int]
     ) -> RequestedProcess:
         """A `Fork` for a caller's own Python in a view. Without a `program`, it uses no template."""
         python = msgspec.structs.replace(python, pool_folder=str(directory))

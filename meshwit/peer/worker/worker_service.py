@@ -64,7 +64,7 @@ from meshwit.plugins.registry import Registry
 from meshwit.requirements.resources import NO_SUPPLY, ResourceSupply
 from meshwit.system.sandbox.policy import search_path
 from meshwit.workspace.file_view.availability import FILE_VIEW, UNGUARDED, UNGUARDED_NOTE, ViewAccess
-from meshwit.workspace.file_view.call_protocol import TEMPLATE, ViewedPython
+from meshwit.workspace.file_view.call_protocol import ViewedPython
 from meshwit.workspace.file_view.credentials import find_missing_path
 from meshwit.workspace.file_view.view_or_copy import explain_copying
 from meshwit.workspace.file_view.view_variables import select_own
@@ -569,7 +569,7 @@ class WorkerService:
             return
         shared = msgspec.structs.replace(viewed, shares_software=UNGUARDED not in self.capabilities, job=opened.job)
         # A template outlasts its first program, so it asks through whichever step of that leader is running.
-        lasting = self.view_access(step.number, step.leader, TEMPLATE)
+        lasting = self.view_access(step.number, step.leader, "templates")
         template = msgspec.structs.replace(shared, access=lasting, live_paths=())
         prepare_views(shared, None if opened.resources.gpu_count else template)  # CUDA reads its variable only once
 

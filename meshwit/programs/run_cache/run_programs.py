@@ -14,7 +14,7 @@ from meshwit.programs.run_cache.program_traits import ProgramTraits
 from meshwit.system import known_tools
 from meshwit.workspace.input_trace import InputTrace, TracedPath
 from meshwit.workspace.observations import FileStatus
-from meshwit.workspace.paths import is_shared_library
+from meshwit.workspace.paths import is_shared_library, is_within
 
 _SCRIPT_BYTES_MAX: Final = 20 * 10**6
 """A larger script is not searched, and is taken to compare times."""
@@ -75,7 +75,7 @@ class RunPrograms:
         examiners = set(seen.examiners)
         if stat.S_ISREG(seen.status.mode) and not (seen.write or seen.is_read):
             examiners.update(seen.lookups)  # statx can skip its request
-        if (self._folder + b"/").startswith(path.rstrip(b"/") + b"/"):  # every shell checks these when it starts
+        if is_within(self._folder, path):  # every shell checks these when it starts
             examiners = {number for number in examiners if not self.traits[number].is_shell}
         use = max((self._time_uses[number] for number in examiners), default=TimeUse.NONE)
         return TimeUse.NONE if stat.S_ISDIR(seen.status.mode) and use is TimeUse.POSSIBLE else use

@@ -28,7 +28,7 @@ from meshwit.system import SYSTEM
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.copies.folder_copy import Workspace
 from meshwit.workspace.entries import ABSENT_ENTRY, INLINE_BYTES_MAX, ContentPacker, Entries, EntryKind
-from meshwit.workspace.paths import display_path, parents
+from meshwit.workspace.paths import display_path, is_within, parents
 
 _psutil = lazy_module("psutil")
 
@@ -111,7 +111,7 @@ class FolderMirror:
         if self._caller_ignores_case:
             return self._spellings.resolve(path)
         if (twin := self._spellings.find_confusable(path)) and twin not in self._checked_at:
-            left = (each for each in self._workspace.entries() if (each + b"/").startswith(twin + b"/"))
+            left = (each for each in self._workspace.entries() if is_within(each, twin))
             self._workspace.update(dict.fromkeys(left, ABSENT_ENTRY))  # an earlier call has used them
         if not (twin and self._spellings.find_confusable(path)):
             return path

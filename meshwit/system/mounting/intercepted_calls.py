@@ -6,6 +6,7 @@ import contextlib
 import ctypes
 import errno
 import fcntl
+import itertools
 import os
 import select
 import struct
@@ -15,11 +16,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-from meshwit.system.mounting.launcher import ACCESSES, CONNECT, MOVES, PTRACE_TRACEME
+from meshwit.system.mounting.launcher import ACCESSES, CONNECT, MMAP, MOVES, PTRACE_TRACEME
 from meshwit.system.mounting.local_services import TcpServer, read_server
 
-_REQUEST: Final = struct.Struct("=QI4xi12x4Q16x")
-"""A request holds its key, the thread, the number of the call, and the first four arguments."""
+_REQUEST: Final = struct.Struct("=QI4xi12x5Q8x")
+"""A request holds its key, the thread, the number of the call, and the first five arguments."""
 _RESPONSE: Final = struct.Struct("=QqiI")
 _RECEIVE, _SEND, _CONTINUE = 0xC0502100, 0xC0182101, 1
 _AT_FDCWD: Final = -100
@@ -34,6 +35,7 @@ class CallHandlers(NamedTuple):
         release: frees a process that a program is about to trace, since a process can have only one tracer.
         note_move: receives the old and the new path before a program renames a file or links to it.
         may_write: False if a program must be told that a path is not writable, whatever the kernel would say.
+        may_map: decides whether a program may change a file through a memory map.
         note_interruption: called if a signal has ended the wait of a call, which may then have failed with EINTR.
             None if only calls wait that can fail like this anyway.
         has_ended: whether the view has been closed.
@@ -43,6 +45,7 @@ class CallHandlers(NamedTuple):
     release: Callable[[int], None]
     note_move: Callable[[bytes, bytes], None]
     may_write: Callable[[bytes], bool]
+    may_map: Callable[[bytes], bool]
     note_interruption: Callable[[], None] | None
     has_ended: Callable[[], bool]
 
@@ -72,14 +75,14 @@ def _answer_next(notifications: int, handlers: CallHandlers) -> None:
     with contextlib.suppress(OSError, OverflowError):  # the kernel reports a bad argument itself
         error = _judge(handlers, thread, call, arguments)
     machine = os.uname().machine
-    is_change = call in ACCESSES[machine] or any(call in numbers for numbers in MOVES[machine])
+    is_change = call in (*ACCESSES[machine], *itertools.chain(*MOVES[machine]), MMAP[machine])
     with contextlib.suppress(*([] if is_change else [OSError])):  # `release` itself interrupts the call
         fcntl.ioctl(notifications, _SEND, _RESPONSE.pack(key, 0, -error, 0 if error else _CONTINUE))
 
 
 def _judge(handlers: CallHandlers, thread: int, call: int, arguments: Sequence[int]) -> int:
     """Return the error with which a call fails, or 0 to let the kernel perform it."""
-    machine, (first, second, third, fourth) = os.uname().machine, arguments
+    machine, (first, second, third, fourth, fifth) = os.uname().machine, arguments
     plain_moves, relative_moves = MOVES[machine]
     if call == CONNECT[machine]:
         server = read_server(thread, _as_int(first), second)
@@ -87,6 +90,8 @@ def _judge(handlers: CallHandlers, thread: int, call: int, arguments: Sequence[i
     if place := ACCESSES[machine].get(call):
         path = _read_path(thread, first if place > 1 else _AT_FDCWD, arguments[place - 1])
         return 0 if handlers.may_write(path) else errno.EACCES
+    if call == MMAP[machine]:
+        return 0 if handlers.may_map(_locate_descriptor(thread, fifth)) else errno.EACCES
     if call in plain_moves:
         handlers.note_move(_read_path(thread, _AT_FDCWD, first), _read_path(thread, _AT_FDCWD, second))
     elif call in relative_moves:
@@ -100,10 +105,12 @@ def _read_path(thread: int, folder: int, address: int) -> bytes:
     """Return the absolute path that a thread means by a string in its memory and a folder descriptor."""
     with open(f"/proc/{thread}/mem", "rb", buffering=0) as memory:
         path = os.pread(memory.fileno(), _PATH_BYTES_MAX, address).partition(b"\0")[0]
-    if path.startswith(b"/"):
-        return path
-    link = b"cwd" if _as_int(folder) == _AT_FDCWD else b"fd/%d" % _as_int(folder)
-    return os.path.join(os.readlink(b"/proc/%d/%s" % (thread, link)), path)
+    return path if path.startswith(b"/") else os.path.join(_locate_descriptor(thread, folder), path)
+
+
+def _locate_descriptor(thread: int, descriptor: int) -> bytes:
+    link = b"cwd" if _as_int(descriptor) == _AT_FDCWD else b"fd/%d" % _as_int(descriptor)
+    return os.readlink(b"/proc/%d/%s" % (thread, link))
 
 
 def _as_int(argument: int) -> int:

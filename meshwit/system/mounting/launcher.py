@@ -57,6 +57,8 @@ MOVES = {"x86_64": ((82, 86), (264, 265, 316)), "aarch64": ((), (37, 38, 276))}
 """The numbers of `rename` and `link`, and of their variants that take folder descriptors."""
 ACCESSES = {"x86_64": {21: 1, 269: 2, 439: 2}, "aarch64": {48: 2, 439: 2}}
 """The numbers of `access` and its variants, each with the place of its mode among the arguments."""
+MMAP = {"x86_64": 9, "aarch64": 222}
+_PROT_WRITE, _MAP_SHARED, _MAP_ANONYMOUS = 2, 1, 0x20
 _OPEN_TREE, _MOVE_MOUNT, _AT_FDCWD, _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 428, 429, -100, 1, 4
 """These calls have the same numbers on all processors, and exist from Linux 5.2 on."""
 _SECCOMP = {"x86_64": (317, 101, 0xC000003E), "aarch64": (277, 117, 0xC00000B7)}
@@ -317,8 +319,8 @@ def _build_filter(
 ) -> list[tuple[int, int, int, int]]:
     """Build a BPF program that selects the calls which wait for the server.
 
-    The `changes` are those that move a file, or ask whether it is writable. While programs are traced, the calls that
-    begin another trace are selected too.
+    The `changes` are those that move a file, map it for writing, or ask whether it is writable. While programs are
+    traced, the calls that begin another trace are selected too.
 
     A step is an operation, the steps to skip if its test holds, those to skip otherwise, and an operand.
     """
@@ -333,6 +335,10 @@ def _build_filter(
     for number, place in ACCESSES[machine].items() if changes else ():
         steps += [(compare, 0, 4, number), (load, 0, 0, first_argument_at + 8 * place), (test_bits, 0, 1, os.W_OK)]
         steps += [notify, allow]
+    if changes:
+        steps += [(compare, 0, 7, MMAP[machine]), (load, 0, 0, first_argument_at + 16), (test_bits, 0, 4, _PROT_WRITE)]
+        steps += [(load, 0, 0, first_argument_at + 24), (test_bits, 0, 2, _MAP_SHARED)]
+        steps += [(test_bits, 1, 0, _MAP_ANONYMOUS), notify, allow]
     if is_watching:
         steps += [(compare, 1, 0, ptrace), allow, (load, 0, 0, first_argument_at)]
         for request in (PTRACE_TRACEME, _PTRACE_ATTACH, _PTRACE_SEIZE):

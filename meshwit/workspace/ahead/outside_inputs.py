@@ -14,7 +14,7 @@ from meshwit.system import SYSTEM, known_tools
 from meshwit.workspace.ahead.manifest import OTHER_ENTRIES_MAX, FolderManifest
 from meshwit.workspace.ahead.stand_in import is_system_path
 from meshwit.workspace.entries import EntryKind
-from meshwit.workspace.paths import display_path, parents
+from meshwit.workspace.paths import display_path, is_within, parents
 
 
 class OutsideInputs(NamedTuple):
@@ -86,7 +86,7 @@ def _walk(top: bytes) -> Iterator[bytes]:
 
 
 def _is_of_kernel(path: bytes) -> bool:
-    return any((path + b"/").startswith(folder + b"/") for folder in known_tools.KERNEL_INTERFACES.entries)
+    return is_within(path, *known_tools.KERNEL_INTERFACES.entries)
 
 
 def _may_be_input(path: bytes, folder: bytes) -> bool:
@@ -95,7 +95,7 @@ def _may_be_input(path: bytes, folder: bytes) -> bool:
     Commands name the folders above their own, the temporary ones and the system's as mere places, as in `cd ..`,
     `sort -T /tmp` or `--prefix=/usr`.
     """
-    if (folder + b"/").startswith(path.rstrip(b"/") + b"/") or _is_of_kernel(path):
+    if is_within(folder, path) or _is_of_kernel(path):
         return False
     if os.path.isdir(path):
         return not is_system_path(path) and os.fsdecode(path) not in map(os.path.realpath, SYSTEM.temporary_folders())

@@ -11,6 +11,7 @@ import msgspec
 from meshwit.files.program_control import ATTACHED_PROGRAMS
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
+from meshwit.workspace.paths import is_within
 
 _launching = lazy_module("meshwit.system.mounting.launcher_client")
 
@@ -118,6 +119,6 @@ def resolve_local_paths(paths: Iterable[str | os.PathLike[str]]) -> tuple[bytes,
         raise TypeError("the local paths are a list, not a single string or path")
     resolved = {os.fsencode(os.path.abspath(os.path.expanduser(path))) for path in paths}
     for path in resolved:
-        if (os.getcwdb() + b"/").startswith(path.rstrip(b"/") + b"/"):
+        if is_within(os.getcwdb(), path):
             raise ValueError(f"{os.fsdecode(path)} contains the current folder, so it cannot be local to each device")
     return tuple(sorted(resolved))

@@ -161,6 +161,8 @@ class _CallServer:
         """End what a template has done. Return the reason if its forks, which have other views, would miss anything."""
         outcome = self.view.finish(ContentPacker(self._store), has_processes=True)
         send_quietly(self._link, ReportReads(outcome.read_blocks))
+        if self.view.software and (lost := self.view.software.fault):  # no import is to blame for that
+            return ViewFault(ViewFaultKind.SERVING, lost.detail)
         if written := [path for path in outcome.changes if not is_bytecode(path)]:
             return ViewFault(ViewFaultKind.SPECIAL, f"writes {display_path(min(written))}")
         return outcome.observations.fault

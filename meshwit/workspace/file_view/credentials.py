@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.system import SYSTEM
+from meshwit.workspace.paths import is_within
 
 _IN_HOME: Final = (
     ".aws",
@@ -139,7 +140,7 @@ def find_missing_path(paths: Iterable[bytes], variables: Mapping[str, str], user
 def _name_store(path: bytes, variables: Mapping[str, str], user: int | None) -> str:
     stores = list_stores(variables, user)
     for store in sorted(stores, key=len, reverse=True):
-        if (path + b"/").startswith(store + b"/"):
+        if is_within(path, store):
             return stores[store] + os.fsdecode(path.removeprefix(store))
     return ""
 

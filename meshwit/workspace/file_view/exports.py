@@ -39,7 +39,7 @@ from meshwit.workspace.file_view.queries import (
 )
 from meshwit.workspace.folder_listing import KEPT_FOLDER, Audience, FolderListing
 from meshwit.workspace.observations import FileStatus, ViewFaultKind
-from meshwit.workspace.paths import display_path
+from meshwit.workspace.paths import display_path, is_within
 
 BLOCKS_MAX: Final = 32
 """One answer holds about this many blocks at most."""
@@ -177,7 +177,7 @@ class ExportedFiles:
             raise describe_change(path)
         if self.is_private(path, is_folder=is_folder):
             detail = f"needed {display_path(path)}, which is private"
-            stores = (store for root, store in self._stores.items() if (path + b"/").startswith(root + b"/"))
+            stores = (store for root, store in self._stores.items() if is_within(path, root))
             if store := next(stores, match_other_store(path)):
                 detail += f" (with --local {shlex.quote(display_path(store))}, each device uses its own, or none)"
             raise ViewFaultError(ViewFaultKind.PRIVATE, detail, path)

@@ -27,7 +27,8 @@ from meshwit.system.mounting.fuse import (
 from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, count_blocks
 from meshwit.workspace.file_view.nodes import PrivateContent, ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, describe_memory_use
-from meshwit.workspace.file_view.queries import ViewFaultError, join_path
+from meshwit.workspace.file_view.queries import SharingFaultError, ViewFaultError, join_path
+from meshwit.workspace.file_view.read_tracking import stays_on_one_disk
 from meshwit.workspace.file_view.software.special_programs import check_program, is_locker
 from meshwit.workspace.file_view.write_layer import WriteLayer, refuse
 from meshwit.workspace.observations import (
@@ -40,7 +41,7 @@ from meshwit.workspace.observations import (
     ViewFaultKind,
 )
 from meshwit.workspace.path_kinds import PathKind
-from meshwit.workspace.paths import display_path, is_bytecode, is_shared_library
+from meshwit.workspace.paths import display_path, is_bytecode, is_shared_library, is_within
 
 ENTRY_S: Final = 1
 """After this time the kernel looks up a name again, which shows that a task is waiting for a change."""
@@ -70,6 +71,7 @@ class ViewFilesystem:
         cached_names: what the kernel may have cached since the last task began, except software.
         opened: the caller's files that were opened for reading since then.
         guards_memory: see `private_memory`.
+        beside_software: the folders that have a folder of the software mount among their entries.
         buffers_writes: see `FuseFilesystem`.
     """
 
@@ -80,6 +82,7 @@ class ViewFilesystem:
     ) -> None:
         self.thread = 0
         self.guards_memory = self.buffers_writes = False
+        self.beside_software: frozenset[bytes] = frozenset()
         self.entry_s: int | None = None
         self.cached_names: dict[tuple[ViewNode, bytes], ViewNode] = {}
         self.opened: dict[ViewNode, None] = {}
@@ -231,7 +234,7 @@ class ViewFilesystem:
             raise refuse(errno.EEXIST)
         if replaced and replaced.status and node.status and replaced.status.inode == node.status.inode:
             raise ViewFaultError(ViewFaultKind.SPECIAL, f"renamed {display_path(node.origin)} to another of its names")
-        if node.is_folder and (self._layer.record.observed.folder + b"/").startswith(self._layer.locate(node) + b"/"):
+        if node.is_folder and is_within(self._layer.record.observed.folder, self._layer.locate(node)):
             raise ViewFaultError(ViewFaultKind.SPECIAL, "moved its own folder")
         self._layer.depend(node, Dependence.STATUS)
         if replaced is not None:
@@ -560,6 +563,8 @@ class ViewFilesystem:
         if opened.node.origin == MEMORY_PROBE:
             raise describe_memory_use(SHARED_MEMORY)
         if not offset:
+            if opened.node.origin in self.beside_software and stays_on_one_disk(self.thread):
+                raise SharingFaultError(f"would have skipped the software in {display_path(opened.node.origin)}")
             names = self._layer.list_names(opened.node, self.thread)
             opened.records = pack_names([(b".", stat.S_IFDIR), (b"..", stat.S_IFDIR), *names.items()])
         return take_names(opened.records, offset, size)

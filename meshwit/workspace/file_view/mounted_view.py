@@ -36,7 +36,7 @@ from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, PrivateMemory, describe_memory_use
 from meshwit.workspace.file_view.queries import CheckPort, FileBlocks, SharingFaultError, ViewFaultError, join_path
 from meshwit.workspace.file_view.read_tracking import TaskRecord
-from meshwit.workspace.file_view.software.link import NoSharingError, SoftwareLink, is_within
+from meshwit.workspace.file_view.software.link import NoSharingError, SoftwareLink
 from meshwit.workspace.file_view.software.messages import SOFTWARE_CURRENT_S, SoftwareShape, TaskNotice
 from meshwit.workspace.file_view.tracing_filesystem import NOT_TRACED, TracingFilesystem
 from meshwit.workspace.file_view.write_layer import LayerRules, WriteLayer
@@ -44,7 +44,7 @@ from meshwit.workspace.input_trace import InputTrace
 from meshwit.workspace.interrupted_runs import WrittenNames, make_private_folder
 from meshwit.workspace.observations import MAY_WRITE, Dependence, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import NO_ROOTS, PathKind, PathKinds, PathRoots, name_database
-from meshwit.workspace.paths import display_path, is_shared_library, remove_tree
+from meshwit.workspace.paths import display_path, is_shared_library, is_within, remove_tree
 
 RELEASE_S: Final = 0.2
 """The kernel reports in the background that a file was closed."""
@@ -105,7 +105,7 @@ def find_exempt(folder: bytes) -> bytes:
 
 def find_libraries(folder: bytes, roots: PathRoots | None) -> frozenset[bytes]:
     """The `ViewShape.libraries` for a job's folder. There are none in a project that is its own environment."""
-    others = (root for root in (roots or NO_ROOTS).software if not (folder + b"/").startswith(root + b"/"))
+    others = (root for root in (roots or NO_ROOTS).software if not is_within(folder, root))
     return frozenset(root + name for root in others for name in (b"/lib", b"/lib64"))
 
 
@@ -183,6 +183,7 @@ class MountedView:
             unserved.callback(os.close, device)
             shared = self._join_software(self.software, mount_points, hidden) if self.software else []
             self._make_layer(folder, mount_points | dict.fromkeys([*shared, MEMORY_PROBE], True), hidden, withheld)
+            self._files.beside_software = frozenset(map(os.path.dirname, shared))
             unserved.pop_all()
         self._connection = FuseConnection(
             device,
@@ -232,8 +233,8 @@ class MountedView:
     ) -> list[bytes]:
         """Return the folders that the software mount provides. It must have the places for this device's paths."""
         shape, covering = self.shape, (*mount_points, *hidden)
-        folders = sorted(root for root in shape.shared_software if not any(is_within(root, path) for path in covering))
-        inside = {path for path in covering if any(is_within(path, folder) for folder in folders)}
+        folders = sorted(root for root in shape.shared_software if not is_within(root, *covering))
+        inside = {path for path in covering if is_within(path, *folders)}
         points = frozenset(point for point in mount_points.items() if point[0] in inside)
         shared = SoftwareShape(shape.device, shape.user, shape.group, points, hidden & inside)
         try:
@@ -317,6 +318,7 @@ class MountedView:
             release=self.launcher.release_process,
             note_move=self._check_move,
             may_write=self._may_write,
+            may_map=self._may_map,
             note_interruption=self._note_interruption if self.software else None,
             has_ended=lambda: self._is_closed,
         )
@@ -325,8 +327,8 @@ class MountedView:
         self.intercepts_calls = True
 
     def _note_interruption(self) -> None:
-        """Without the mount, a signal could not have made a rename or an `access` fail."""
-        self._note_error(SharingFaultError("got a signal while it renamed or tested a file"))
+        """Without the mount, a signal could not have made any of the intercepted changes fail."""
+        self._note_error(SharingFaultError("got a signal while it renamed, mapped or tested a file"))
 
     def _check_move(self, old: bytes, new: bytes) -> None:
         assert self.software is not None
@@ -339,17 +341,25 @@ class MountedView:
 
     def _may_write(self, path: bytes) -> bool:
         """The kernel would say that all shared software is writable, since it appears as the caller's own."""
-        assert self.software is not None
         try:
             with self._lock:
                 path = os.path.dirname(_resolve_parents(path + b"/.", self._read_link))
-                is_shared = any(is_within(path, folder) for folder in self.software.folders)
-                is_bound = any(is_within(path, point) for point in self._bound)
-                status = self._source.status(path) if is_shared and not is_bound else None
+                status = self._source.status(path) if self._is_shared(path) else None
         except ViewFaultError as error:
             self._note_error(error)
             return True
         return status is None or bool(status.rights & MAY_WRITE)
+
+    def _may_map(self, path: bytes) -> bool:
+        """Other slots would read what is written to a map at once, and the kernel may report it only much later."""
+        if is_shared := self._is_shared(path):
+            self._note_error(SharingFaultError(f"mapped {display_path(path)}, which is software, for writing", path))
+        return not is_shared
+
+    def _is_shared(self, path: bytes) -> bool:
+        """Whether a path without links is in the software mount."""
+        assert self.software is not None
+        return is_within(path, *self.software.folders) and not is_within(path, *self._bound)
 
     def guard_shared_memory(self) -> None:
         """Where the kernel allows, and unless the job has declared it local, replace `/dev/shm`."""
@@ -522,7 +532,7 @@ class MountedView:
         can_expire = self._connection.can_expire
         for (parent, name), node in names.items():
             # Older kernels can only drop a name. For the working directory or one above it, that would break `getcwd`.
-            if can_expire or not (node.is_folder and (folder + b"/").startswith(node.origin + b"/")):
+            if can_expire or not (node.is_folder and is_within(folder, node.origin)):
                 self._connection.expire_name(parent.number, name, drop=node in replaced or not can_expire)
 
     @contextlib.contextmanager
@@ -553,14 +563,16 @@ class MountedView:
         if notice.fault is None:
             self._layer.record.note_locker()
         else:
-            self._layer.record.fail(notice.fault)
-            self.on_fault()
+            self._note_fault(notice.fault)
 
     def _note_error(self, error: Exception) -> None:
         if not isinstance(error, ViewFaultError):
             traceback.print_exception(error)
             error = ViewFaultError(ViewFaultKind.UNSUPPORTED, f"met an error in its view ({error!r})")
-        self._layer.record.fail(error.fault)
+        self._note_fault(error.fault)
+
+    def _note_fault(self, fault: ViewFault) -> None:
+        self.fail(fault)
         self.on_fault()
 
 

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system import known_tools
-from meshwit.system.known_entries import name_tool
+from meshwit.system.known_entries import KnownTools, name_tool
 from meshwit.workspace.file_view.caller_files import FileSource
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
 from meshwit.workspace.observations import (
@@ -34,7 +34,7 @@ from meshwit.workspace.observations import (
     is_same_version,
 )
 from meshwit.workspace.path_kinds import PathKind, PathKinds, PathRoots
-from meshwit.workspace.paths import is_bytecode, is_code
+from meshwit.workspace.paths import is_bytecode, is_code, is_within
 
 POLLING_LOOKUPS: Final = 5
 """A task that looks up one name this often may be waiting for it to change."""
@@ -177,7 +177,7 @@ class TaskRecord:
         A task keeps looking up the folders above its files and its software, without waiting for them.
         """
         needed = self.observed.folder, *(self.roots.software if self.roots else ())
-        return not (is_bytecode(path) or any((folder + b"/").startswith(path + b"/") for folder in needed))
+        return not (is_bytecode(path) or any(is_within(folder, path) for folder in needed))
 
     def _is_poll_due(self, path: bytes) -> bool:
         """Return whether to ask the caller about a path again. The pause grows with the time spent waiting."""
@@ -273,7 +273,7 @@ class TaskRecord:
             self.lookups_before_mkdir[path] = self._lookups[path]
             # Some versions of `mkdir -p` test each folder first. Only a test by another program can have mattered.
             is_untested = self._absences.get(path) in (None, (thread, _read_command_name(thread)))
-            if is_untested and _accepts_existing_folders(thread):
+            if is_untested and _is_call_of(known_tools.FOLDER_MAKERS, thread):
                 self.observed.shared_folders.append(path)
 
     def note_append_to_empty(self, path: bytes, status: FileStatus | None, thread: int) -> None:
@@ -292,6 +292,11 @@ class TaskRecord:
         self.observed.fault = self.observed.fault or fault
 
 
+def stays_on_one_disk(thread: int) -> bool:
+    """Whether a thread's program does not enter other mounts when it walks through folders."""
+    return _is_call_of(known_tools.ONE_DISK_WALKERS, thread)
+
+
 def _name_program(thread: int) -> list[bytes]:
     """Return the names of a thread's command and of its binary. They differ for scripts and for BusyBox."""
     names = [_read_command_name(thread)]
@@ -306,9 +311,9 @@ def _read_command_name(thread: int) -> bytes:
     return b""
 
 
-def _accepts_existing_folders(thread: int) -> bool:
-    names = filter(known_tools.FOLDER_MAKERS.matches, _name_program(thread))
-    return any(known_tools.FOLDER_MAKERS.matches_call(name, _read_arguments(thread).split(b"\0")) for name in names)
+def _is_call_of(tools: KnownTools, thread: int) -> bool:
+    names = filter(tools.matches, _name_program(thread))
+    return any(tools.matches_call(name, _read_arguments(thread).split(b"\0")) for name in names)
 
 
 def _read_arguments(thread: int) -> bytes:

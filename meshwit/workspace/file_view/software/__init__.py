@@ -10,6 +10,7 @@ The price is that reads are not observed, and that nothing can be changed there:
 - The `filesystem` refuses every change but bytecode. The attempt that has asked is discarded, and is repeated in a view
   that shares nothing. A refused write stays in the kernel's pages, so it discards all attempts, and ends the mount.
 - The kernel itself refuses to rename or link a file from one mount to another, and it takes all files for the
-  caller's own when a program asks whether they are writable. So views intercept those calls.
+  caller's own when a program asks whether they are writable. It reports writes to a memory map too late. So views
+  intercept those calls. They also notice the tools that would skip a folder because it is another mount.
 - Cached runs, named maps and runs that cannot be repeated do not use the mount.
 """

@@ -31,7 +31,7 @@ from meshwit.workspace.file_view.software.messages import (
 )
 from meshwit.workspace.observations import Observation, TaskObservations, ViewFault
 from meshwit.workspace.path_kinds import NO_ROOTS, PathRoots
-from meshwit.workspace.paths import display_path
+from meshwit.workspace.paths import display_path, is_within
 
 
 class NoSharingError(Exception):
@@ -44,11 +44,6 @@ def find_shareable(folder: bytes, roots: PathRoots | None) -> frozenset[bytes]:
         return frozenset()
     found = [root for root in (*SYSTEM_FOLDERS, *(roots or NO_ROOTS).software) if not is_within(folder, root)]
     return frozenset(root for root in found if not any(root.startswith(other + b"/") for other in found))
-
-
-def is_within(path: bytes, folder: bytes) -> bool:
-    """Whether a path is a folder itself, or below it."""
-    return (path + b"/").startswith(folder + b"/")
 
 
 class SoftwareLink:
@@ -135,7 +130,7 @@ class SoftwareLink:
         """Return the changes that give the caller's environment the bytecode which the last task has compiled."""
         changes = Entries()
         for file in self.use.bytecode:
-            if not any(is_within(file.path, folder) for folder in SYSTEM_FOLDERS):
+            if not is_within(file.path, *SYSTEM_FOLDERS):
                 if not file.has_folder:
                     observed.paths[folder := os.path.dirname(file.path)] = Observation(None)
                     observed.shared_folders.append(folder)
