@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import re
 import shutil
 import signal
 import subprocess
 import sys
+from collections import Counter
 from typing import NamedTuple
 
 import psutil
@@ -71,9 +71,11 @@ def is_traced(pid, tracer):
     return True
 
 
-def measure(desk, shell, line):
-    """Run a line twice on new files, and return what the second time has cost."""
-    shell.variables["PATH"] = f"{os.path.dirname(sys.executable)}:/usr/bin:/bin"  # each further folder is a lookup
+def measure(desk, shell, arguments):
+    """Run Python with these arguments twice on new files, and return what the second time has cost."""
+    # Variables decide the number of lookups. Each folder in `PATH` adds some, and without `SHELL` bash seeks the user.
+    variables = 'HOME="$HOME" TMPDIR="$TMPDIR" PYTHONPATH="$PYTHONPATH" PATH=/usr/bin:/bin SHELL=/bin/bash'
+    line = f"env -i {variables} {sys.executable} {arguments}"
     log, of_peers = DebugLog(desk.devices[1]), desk.base / "peers.trace"
     renew = f"rm -rf in out; mkdir in out; for n in $(seq {TASKS}); do seq $n $((n + 9)) > in/$n; done"
     shell(f"{renew}; {line}; {renew}")
@@ -82,8 +84,10 @@ def measure(desk, shell, line):
         shell(f"strace -f -qq -e {CALLS} -o ~/command.trace {line}")
     assert len(list((shell.folder / "out").iterdir())) == TASKS
     in_peers, in_command = of_peers.read_text(), (desk.home / "command.trace").read_text()
+    requests = Counter(re.sub(r"\d+", "N", request) for request in log.list_requests())
+    print(*requests.most_common(50), sep="\n")  # shown if a budget is exceeded
     costs = Costs(
-        requests=len(log.list_requests()) / TASKS,
+        requests=requests.total() / TASKS,
         queries=len(log.find("query ")) / TASKS,
         syncs=len(re.findall(r"sync\w*\(", in_peers + in_command)) / TASKS,
         interpreters=len(re.findall(r'execve\("[^"]*python', in_peers)),
@@ -97,12 +101,12 @@ def check(costs, budget):
 
 
 def test_a_warm_run(desk):
-    line = f"meshwit each --requires 'not home' 'sort -n in/{{}} | gzip > out/{{}}' ::: $(seq {TASKS})"
-    check(measure(desk, desk.shell("runs"), line), Costs(requests=28, queries=5.5, syncs=6, interpreters=0))
+    line = f"-m meshwit each --requires 'not home' 'sort -n in/{{}} | gzip > out/{{}}' ::: $(seq {TASKS})"
+    check(measure(desk, desk.shell("runs"), line), Costs(requests=25, queries=5.5, syncs=6, interpreters=0))
 
 
 def test_a_warm_call(desk):
     shell = desk.shell("calls")
     (shell.folder / "program.py").write_text(PROGRAM)
-    line = f"python program.py $(seq {TASKS})"
+    line = f"program.py $(seq {TASKS})"
     check(measure(desk, shell, line), Costs(requests=22, queries=7.5, syncs=6, interpreters=0))

@@ -166,6 +166,8 @@ UNSAFE = {
     "seed": "import random; random.seed(7)",
     "numpy's seed": "import numpy; numpy.random.seed(7)",
     "identifier": "import uuid; ID = uuid.uuid4()",
+    "number": "import random; BASE = random.Random().randrange(10**6)",
+    "numpy's number": "import numpy; generator = numpy.random.default_rng(); BASE = generator.random()",
     "arguments": "import sys; ARGUMENTS = sys.argv[1:]",
     "kept arguments": "from sys import argv",
     "crash": "import os, traceback; any('forking' in at.filename for at in traceback.extract_stack()) and os._exit(1)",
@@ -188,6 +190,21 @@ def test_code_that_prepares_an_import_runs_before_it(programs):
         programs.agree("import patch, late", "patch and late.N", before="echo 'import base; base.N = 3' > patch.py;")
         == 3
     )
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "os.environ['TOOL_MODE'] = 'brief'; import tool; del os.environ['TOOL_MODE']",
+        "os.environ.setdefault('TOOL_MODE', 'brief'); from inner import tool; os.environ.pop('TOOL_MODE')",
+        "with mock.patch.dict(os.environ, TOOL_MODE='brief'): import tool",
+    ],
+)
+def test_a_variable_that_is_set_only_for_an_import_reaches_it(programs, source):
+    programs.install({"tool.py": TOOL, "other.py": ""})
+    own = f"import os; from unittest import mock; os.environ['A'] = '1'; import other; os.environ['B'] = '1'\n{source}"
+    write_files(programs.shell.folder, {"own.py": own, "inner.py": "import tool"})
+    assert programs.agree("import own", "(own.tool.MODE, sys.importers['other'] != os.getpid())") == ("brief", True)
 
 
 @pytest.mark.parametrize("also", ["", "file = open(__file__)"], ids=["safe", "unsafe"])

@@ -65,7 +65,7 @@ class ImportSafety:
         # Collections write to each object that they visit, and would so copy all pages into every fork.
         gc.freeze()
         if not can_reseed:
-            return "seeds a random generator or draws an identifier"
+            return "seeds a random generator or draws from one"
         if self._arguments.was_read or sys.getrefcount(self._arguments) != self._references:
             return "uses sys.argv"
         if threading.active_count() > 1 or _has_native_threads():

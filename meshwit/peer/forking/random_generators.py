@@ -1,16 +1,19 @@
 """Gives each fork of a template its own random numbers, as a new import of the same packages would.
 
 Packages such as Faker and scikit-learn create generators when they are imported. One that has taken its seed from the
-system gets a new seed in each fork. For any other, only the import knows how to choose one.
+system gets a new seed in each fork. For any other, only the import knows how to choose one. Nor can a number be
+replaced that an import has drawn already, as SymPy does to keep the symbols of different processes apart.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
+import pickle
 import random
 import sys
-import weakref
+import tempfile
+import traceback
 from collections.abc import Iterable, Iterator
 from typing import Any
 
@@ -19,7 +22,8 @@ class RandomGenerators:
     """The generators of `random` and NumPy that imports have created."""
 
     def __init__(self) -> None:
-        self._of_python = weakref.WeakSet[random.Random]()
+        self._of_python: dict[random.Random, object] = {}
+        """Each with its state after seeding; None for those of `tempfile`, whose names need not differ afterwards."""
         self._of_numpy: list[Any] = []
         self._entropy: set[int] = set()
         self._is_repeatable = True
@@ -39,8 +43,11 @@ class RandomGenerators:
             return bytes(read_entropy(size))
 
         def note_seed(generator: random.Random, a: Any = None, version: int = 2) -> None:
-            (self._of_python.add if a is None else self._of_python.discard)(generator)
             seed(generator, a, version)
+            self._of_python.pop(generator, None)
+            if a is None:
+                is_for_names = any(frame.f_globals is vars(tempfile) for frame, _ in traceback.walk_stack(None))
+                self._of_python[generator] = None if is_for_names else generator.getstate()
 
         def note_entropy(size: int) -> bytes:
             data: bytes = read_entropy(size)  # NumPy asks `secrets`, which comes here
@@ -65,7 +72,15 @@ class RandomGenerators:
                 self._of_numpy.append(found)
             else:
                 return False
-        return self._is_repeatable and not _has_chosen_global_seed()
+        return self._is_repeatable and not (_has_chosen_global_seed() or self._has_drawn())
+
+    def _has_drawn(self) -> bool:
+        """The functions of `random` do not count. Rich calls one, and scikit-learn imports Rich if it is installed."""
+        of_python = (state not in (None, generator.getstate()) for generator, state in self._of_python.items())
+        of_numpy = (
+            pickle.dumps(used.state) != pickle.dumps(type(used)(used._seed_seq).state) for used in self._of_numpy
+        )
+        return any(of_python) or any(of_numpy)
 
     def reseed(self) -> None:
         """Call this in each fork. Python itself reseeds the functions of `random`."""

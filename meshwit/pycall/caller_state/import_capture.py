@@ -4,6 +4,7 @@ A template imports a package before any of the caller's own code has run. So it 
 how the package loads:
 
 - The caller has assigned to a module before importing it, as in `numpy.float = float; import old`.
+- The caller has set a variable only for the time of the import, so that the template would not get it.
 - A function changes variables, and either imports the package itself or may be the initializer, as for JAX.
 """
 
@@ -14,7 +15,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from types import ModuleType
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from meshwit.pycall.caller_state.main_imports import MAIN_IMPORTS, list_main_sources
 from meshwit.pycall.pickling.main_import import MAIN_MODULES
@@ -31,10 +32,14 @@ _APPLIED_FIRST: Final = frozenset({"environ", "path"})
 """A template has the caller's variables and module path."""
 
 
+_Place: TypeAlias = tuple[int, int]
+
+
 class _Import(NamedTuple):
     module: str
     is_in_function: bool
     follows_assignment: bool
+    has_other_variables: bool
 
 
 class _SourceFacts(NamedTuple):
@@ -56,11 +61,12 @@ def describe_imports(
     in_initializer = list_names([initializer])
     if initializer and (changes_variables or not in_initializer.isdisjoint({"environ", *_CHANGING_NAMES})):
         return ProgramImports(own_path=tuple(own_path))
-    excluded = {package for found in (main, *facts.values()) for package in _list_late(found, changes_variables)}
+    reached_by = _follow_imports(facts)
+    excluded = {name for found in (main, *facts.values()) for name in _list_late(found, reached_by, changes_variables)}
     loaded = list(_list_installed(modules, excluded, {name for name, found in facts.items() if found.assigns}))
     stated = {entry.module for found in (main, *facts.values()) for entry in found.imports}
     packages = {name for name in loaded if "." not in name}
-    by_own_package = {name: reached & packages for name, reached in _follow_imports(facts).items()}
+    by_own_package = {name: reached & packages for name, reached in reached_by.items()}
     imports = ProgramImports(frozenset(loaded), tuple(name for name in loaded if name in stated), by_own_package)
     in_main = {entry.module for entry in main.imports if imports_main and not entry.is_in_function}
     effects = [entry for entry in MAIN_IMPORTS.current() if entry.is_unused or entry.extends]
@@ -73,12 +79,15 @@ def _as_text(source: str | bytes) -> str:
     return source if isinstance(source, str) else source.decode("utf-8-sig", "replace")
 
 
-def _list_late(facts: _SourceFacts, changes_variables: bool) -> set[str]:
+def _list_late(facts: _SourceFacts, reached_by: Mapping[str, frozenset[str]], changes_variables: bool) -> set[str]:
     """Return the packages that a source imports only after code that may matter to them."""
     late, early = set[str](), set[str]()
     for entry in facts.imports:
-        is_late = entry.follows_assignment or (changes_variables and entry.is_in_function)
-        (late if is_late else early).add(name_package(entry.module))
+        package = name_package(entry.module)
+        if entry.has_other_variables:
+            late.update(reached_by.get(package, [package]))
+        else:
+            (late if entry.follows_assignment or (changes_variables and entry.is_in_function) else early).add(package)
     return late - early
 
 
@@ -118,11 +127,13 @@ def _analyze(source: str | bytes) -> _SourceFacts:
     except (SyntaxError, ValueError, RecursionError):
         return _SourceFacts()
     imports, bound = list[_Import](), set[str]()
+    spans = list(_find_temporary_variables([node for node, is_in_function in nodes if not is_in_function]))
     has_assigned = assigns = changes_variables = False
     for node, is_in_function in nodes:
         if isinstance(node, ast.Import | ast.ImportFrom):
             bound.update(alias.asname or name_package(alias.name) for alias in node.names)
-            imports += [_Import(module, is_in_function, has_assigned) for module in _list_modules(node)]
+            is_in_span = any(start < (node.lineno, node.col_offset) < end for start, end in spans)
+            imports += [_Import(module, is_in_function, has_assigned, is_in_span) for module in _list_modules(node)]
         elif _changes_variables(node):
             changes_variables |= is_in_function
         elif isinstance(node, ast.Attribute | ast.Subscript) and not isinstance(node.ctx, ast.Load):
@@ -130,6 +141,30 @@ def _analyze(source: str | bytes) -> _SourceFacts:
             if names and names[0] in bound and _APPLIED_FIRST.isdisjoint(names[:2]):
                 has_assigned, assigns = True, assigns or not is_in_function
     return _SourceFacts(tuple(imports), assigns, changes_variables)
+
+
+def _find_temporary_variables(nodes: Sequence[ast.AST]) -> Iterator[tuple[_Place, _Place]]:
+    """Yield the parts of a source in which a variable may have a value that does not last.
+
+    They lie between two changes of one variable, or in a block such as `with mock.patch.dict(os.environ, ...)` or
+    `with set_env(...)`. Taking too many blocks for such only costs time.
+    """
+    first_changes: dict[object, _Place] = {}
+    for node in nodes:
+        if isinstance(node, ast.With) and any("env" in ast.unparse(item).lower() for item in node.items):
+            yield (node.lineno, node.col_offset), (node.end_lineno or 0, node.end_col_offset or 0)
+        elif isinstance(node, ast.expr | ast.stmt) and _changes_variables(node):
+            name, place = _name_variable(node), (node.lineno, node.col_offset)
+            for other, start in first_changes.items():
+                if name == other or None in (name, other):
+                    yield start, place
+            first_changes.setdefault(name, place)
+
+
+def _name_variable(change: ast.AST) -> object:
+    """Return None unless a change spells out the one variable that it concerns."""
+    key = change.slice if isinstance(change, ast.Subscript) else next(iter(getattr(change, "args", ())), None)
+    return key.value if isinstance(key, ast.Constant) else None
 
 
 def _walk_in_order(node: ast.AST, *, is_in_function: bool) -> Iterator[tuple[ast.AST, bool]]:
