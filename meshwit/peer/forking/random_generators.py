@@ -15,7 +15,10 @@ import sys
 import tempfile
 import traceback
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, Final
+
+_get_state: Final = random.Random.getstate
+"""A subclass may override it with one that fails while its object is being built."""
 
 
 class RandomGenerators:
@@ -47,7 +50,7 @@ class RandomGenerators:
             self._of_python.pop(generator, None)
             if a is None:
                 is_for_names = any(frame.f_globals is vars(tempfile) for frame, _ in traceback.walk_stack(None))
-                self._of_python[generator] = None if is_for_names else generator.getstate()
+                self._of_python[generator] = None if is_for_names else _get_state(generator)
 
         def note_entropy(size: int) -> bytes:
             data: bytes = read_entropy(size)  # NumPy asks `secrets`, which comes here
@@ -76,7 +79,7 @@ class RandomGenerators:
 
     def _has_drawn(self) -> bool:
         """The functions of `random` do not count. Rich calls one, and scikit-learn imports Rich if it is installed."""
-        of_python = (state not in (None, generator.getstate()) for generator, state in self._of_python.items())
+        of_python = (state not in (None, _get_state(generator)) for generator, state in self._of_python.items())
         of_numpy = (
             pickle.dumps(used.state) != pickle.dumps(type(used)(used._seed_seq).state) for used in self._of_numpy
         )
