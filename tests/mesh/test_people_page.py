@@ -38,6 +38,9 @@ def test_a_value_is_saved_when_chosen_and_the_view_survives_a_restart(tmp_path):
             with page.expect_response("**/people/set") as response, page.expect_response("**/usage"):
                 press(*keys)
             assert response.value.ok, response.value.text()
+            # An earlier refresh may still arrive, and would change the field under the next keys.
+            shown = [field.element_handle(), saved[-1].get("role") or saved[-1]["slots_max"]]
+            page.wait_for_function("([field, value]) => field.current === value", arg=shown)
 
         role.focus()
         press("ArrowUp")
