@@ -503,6 +503,8 @@ class WorkerService:
                 prepare(setup.fields, partial(WorkerPool, 1, venv=venv, **self._pool_options), kept_for=kept_for)
 
             def prepare_without_view(reason: str = "") -> None:
+                if step and step.number != effect.number:  # a new leader has prepared it anew, and gets the repeats
+                    return
                 prepare(setup.fields, make_pool)
                 self._templates.close(effect.number)
                 if tenant and make_pool is None and not is_remote:

@@ -50,6 +50,7 @@ DIAL_S: Final = 0.3
 """A task waits this long for a link to a neighbour. The dial goes on, and meanwhile the leader sends the blocks."""
 REDIAL_S: Final = 300.0
 TENANTS_MAX: Final = 256
+_UNREACHABLE: Final = "could not reach the caller's device"
 _SECRET_BYTES: Final = 32
 _queries: Final = msgspec.msgpack.Decoder(ViewQuery)
 _answers: Final = msgspec.msgpack.Decoder(ViewAnswer)
@@ -76,7 +77,7 @@ class ViewService:
         mesh: JobMesh,
     ) -> None:
         self._say, self._worker, self._served, self._mesh = say, worker, served, mesh
-        self._fetch, self._linked = device.blobs.fetch, device.linked_peers
+        self._me, self._fetch, self._linked = device.me, device.blobs.fetch, device.linked_peers
         self._cleanup = contextlib.ExitStack()
         self._cache = BlockCache(self._cleanup.enter_context(open_block_folder()))
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -128,7 +129,7 @@ class ViewService:
         self._heard_at.pop(peer, None)
         for (leader, _), waiting in self._pending.items():
             if leader == peer and not waiting.done():
-                waiting.set_result(describe_failure("could not reach the caller's device"))
+                waiting.set_result(describe_failure(_UNREACHABLE))
 
     def _spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         self._tasks.add(task := asyncio.create_task(work))
@@ -203,6 +204,8 @@ class ViewService:
         return await self._ask(peer, query)
 
     async def _ask(self, peer: PeerId, query: ViewQuery, step: int = 0, item: int | None = None) -> ViewAnswer:
+        if peer != self._me and peer not in self._linked():  # no answer would come, and the task would keep its slot
+            return describe_failure(_UNREACHABLE)
         if IS_DEBUGGING:
             log_debug("query %s", type(query).__name__)
         key, asked_at = (peer, next(self._serials)), self._loop.time()
