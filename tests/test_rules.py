@@ -47,7 +47,7 @@ PACKAGE_IMPORTS = {
 PEER_SHARED = "bench dht gossip lang plugins reporting.borrowed_work requirements"
 VIEW_INTERFACE = (
     "workspace.file_view.availability workspace.file_view.call_protocol workspace.file_view.credentials "
-    "workspace.file_view.view_or_copy workspace.file_view.view_variables"
+    "workspace.file_view.view_or_copy workspace.file_view.view_variables workspace.file_view.batches.slot_batch"
 )
 FOLDERS = "programs workspace workspace.file_view"
 CALLER = "environments pycall.caller_context"

@@ -95,6 +95,7 @@ WIDE_WORKLOADS = {
     "build": _away("build", 32),
     "pandas": _away("pandas", 16),
     "ffmpeg": _away("ffmpeg", 16),
+    "sed": _away("sed", 8),
     "fits": _python_away(48, "samples", "fits.py"),
     "film": _away("film", 32),
     "photos": _away("photos", 60),

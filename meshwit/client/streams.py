@@ -94,6 +94,8 @@ class Stream(abc.ABC):
         """Receives task output and excluded devices, which are shown by default."""
         self.window_min = 0
         """Items in flight that are allowed however long they take."""
+        self.wanted = 0
+        """Items in flight that the leader has asked for, since each uses files of its own; see `StreamLeader`."""
         self.device = ""
         """This device's name in output prefixes; empty if it is alone."""
         self.hint = ""
@@ -336,7 +338,9 @@ class Stream(abc.ABC):
             self._woken = False
             room = min(
                 count_max,
-                min(max(self._window.size, self.window_min), self.tasks_max) - len(self._flying) - self._taken,
+                min(max(self._window.size, self.window_min, self.wanted), self.tasks_max)
+                - len(self._flying)
+                - self._taken,
             )
             while self._waiting and len(found) < room:
                 if self.limit is not None and not self.limit.admits(self._waiting[0].future, self._request_send):

@@ -90,6 +90,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         completeness: the `Completeness` that the caller has provided, as far as it could.
         system: the caller's value of `os`.
         like_systems: only these may run it, since its tools differ on others; empty for all.
+        may_wait: its view may show it statuses that were fetched for its batch, and hold its reply for the others.
     """
 
     command: bytes
@@ -134,6 +135,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     completeness: int = 0
     system: str = ""
     like_systems: tuple[str, ...] = ()
+    may_wait: bool = False
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -143,6 +143,7 @@ class CallerFolder:
         view: the terms on which runs may use a file view; None if they use copies.
         is_unrestricted: the job asks for no special device, so runs must not depend on the programs or folders in which
             other devices differ from this one.
+        single_runs: while this is positive, runs do not wait for their batches. `Settlement` counts it down.
     """
 
     def __init__(
@@ -158,6 +159,7 @@ class CallerFolder:
         self.job, self.title = self.token, ""
         self.has_cache = True
         self.takes_transient = False
+        self.single_runs = 0
         self.requirements: Sequence[str] = ()
         self.search_path = environment.get("PATH")
         self.system = CallerTools(SYSTEM.name, partial(find_program, search_path=self.search_path))
@@ -284,6 +286,7 @@ class CallerFolder:
             completeness=completeness,
             system=self.system.name,
             like_systems=like.names,
+            may_wait=has_view and options.allows_repeats and self.single_runs <= 0 and not live,
             **fields,
         )
         contents = [request.stdin, request.lineage, request.caller_programs, *view.contents()]

@@ -46,6 +46,7 @@ from meshwit.workspace.entries import (
     read_end,
 )
 from meshwit.workspace.file_view.availability import UNGUARDED_NOTE
+from meshwit.workspace.file_view.batches.slot_batch import SINGLE_AFTER_CONFLICT
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import KnownUses, TaskObservations
 from meshwit.workspace.path_kinds import PathKinds
@@ -231,6 +232,7 @@ class Settlement:
             self._note(logged)
             if outcome.reason is DiscardReason.CONFLICT:
                 self._folder.refresh()
+                self._folder.single_runs = SINGLE_AFTER_CONFLICT
                 self._reserved.update(outcome.paths if course.place is RunPlace.IN_PLACE else ())
             return course
         if outcome.edits and entry:
@@ -238,6 +240,7 @@ class Settlement:
         obstacle = entry if isinstance(entry, str) else job_cache.store_run(entry)
         use = msgspec.structs.replace(run.miss, is_hit=bool(run.restored), obstacle="" if reply.failure else obstacle)
         self._note(log(cache=use))
+        self._folder.single_runs -= 1
         if (run.in_place and not attempt.observations) or reply.why_in_place:
             self.has_runs_in_place |= run.course.place is not RunPlace.IN_PLACE  # those are alone
             self.destination.note_work_in_place()

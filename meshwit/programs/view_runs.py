@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -22,7 +22,8 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.bench.capabilities import find_arch
 from meshwit.blob import Blob
 from meshwit.files.blob_store import BlobStore
-from meshwit.programs.messages import RunReply
+from meshwit.files.received_files import PREPARED_RUN
+from meshwit.programs.messages import RunReply, RunRequest, unpack
 from meshwit.programs.missing_programs import find_reported
 from meshwit.programs.run_host import RunHost
 from meshwit.programs.run_variables import adopt_all_variables
@@ -32,6 +33,8 @@ from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths,
 from meshwit.system.mounting.launcher_client import LauncherLink, describe_obstacle
 from meshwit.workspace.entries import Content, ContentPacker, content_size
 from meshwit.workspace.file_view.availability import SWITCH_VARIABLE, NoViewError, ViewAccess
+from meshwit.workspace.file_view.batches.slot_batch import SlotBatch
+from meshwit.workspace.file_view.batches.task_words import Words, list_words
 from meshwit.workspace.file_view.caller_files import CallerFiles
 from meshwit.workspace.file_view.credentials import find_missing_path, map_local_paths
 from meshwit.workspace.file_view.live.commits import LiveCommits
@@ -80,6 +83,7 @@ class _KeptView:
         self._failure = "", -RETRY_S
         self._used_at = 0.0
         self._can_share = True
+        self._batch: SlotBatch | None = None
 
     def connect(self, access: ViewAccess) -> PeerLink:
         if self._link is None or self._link.access != access:
@@ -99,6 +103,7 @@ class _KeptView:
                 view = self._prepare_view(job, link, host.scratch, task, trace=request.trace if home else b"")
                 if isinstance(self._source, RemoteFiles) and link:
                     self._source.link, self._source.may_give_back = link, may_give_back
+                self._join_batch(view, SlotBatch.current if request.may_wait and not request.attachment else None)
                 view.begin(job.caller.folder, (request.job, request.snapshot), job.caller.roots)
                 job.runs += 1
                 return self._run(_adapt(program, job), view, job, link)
@@ -107,6 +112,12 @@ class _KeptView:
                 raise
             finally:
                 self._used_at = time.monotonic()
+
+    def _join_batch(self, view: MountedView, batch: SlotBatch | None) -> None:
+        if batch is not self._batch and isinstance(self._source, RemoteFiles):
+            with view.pause_requests():
+                self._source.begin_batch(list_words(batch, _find_words) if batch else {})
+        self._batch = batch
 
     def _open_job(self, program: RunningProgram, home: Path | None, link: PeerLink | None) -> _Job:
         request = program.request
@@ -161,7 +172,7 @@ class _KeptView:
         if time.monotonic() - self._failure[1] < RETRY_S:
             raise NoViewError(self._failure[0])
         if link and job.shape.device != _HOME:
-            self._source = RemoteFiles(job.shape.device, link)
+            self._source, self._batch = RemoteFiles(job.shape.device, link), None
         else:
             self._source = TracedFiles(trace) if trace else CallerFiles()
         try:
@@ -225,6 +236,12 @@ class _KeptView:
         ):
             self._discard()
         contents = program.request.stdin, reply.stdout, *(change.content for change in changes.values())
+        if self._batch is not None and not observed.fault:
+            if remote:
+                remote.learn(self._batch.position, observed, read_blocks)
+            # The caller should learn of a failure at once, and a blob travels while the next run works.
+            if not reply.failure and all(isinstance(content, bytes | None) for content in contents):
+                self._batch.held = self._batch.position
         return msgspec.structs.replace(
             reply,
             changes=changes,
@@ -300,6 +317,16 @@ def find_shell(search_path: str | None) -> bytes:
     """The shell for a caller's commands. Call it on its device."""
     found = (shutil.which(name, path=path) for path in (search_path, None) for name in SYSTEM.posix_shells)
     return os.fsencode(os.path.abspath(next(filter(None, found), "/bin/sh")))
+
+
+def _find_words(item: Any) -> Words:
+    """Return the paths that the command of an item names. That of a script has its request at the end."""
+    is_of_script = isinstance(item, tuple) and item[:1] == (PREPARED_RUN,)
+    try:
+        request = unpack(item[-1] if is_of_script else item, RunRequest)
+    except ValueError:  # it is the message with which the item fails
+        return []
+    return [*request.named, *request.append_only]
 
 
 def _list_paths(caller: CallerProfile, local_paths: Sequence[bytes]) -> DevicePaths:

@@ -8,7 +8,8 @@
   None there, or its exception.
 - The caller's thread (`run`) is the queue's only reader. It settles each reply: it applies the changes and ends the
   run, or submits another attempt. So replies never race for the folder, and `on_end` and `on_retry` need no lock.
-  `on_start` is called by whichever thread submits.
+  `on_start` is called by whichever thread submits. Replies that have arrived together are first applied as a group,
+  and then reported, since the folder must not stay locked while a callback waits.
 
 A run is in `_open` from before its first attempt until its last one is settled, and has one attempt at a time. Unless
 it is halted or interrupted, the job is therefore over when the input has ended and `_open` is empty.
@@ -33,6 +34,7 @@ import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import CancelledError, Future
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -64,6 +66,8 @@ AHEAD_BYTES_MAX: Final = 500_000_000
 AHEAD_BORROWING: Final = 4096, 10 * AHEAD_BYTES_MAX
 """Both limits with lenders, whose runs stay unfinished until their batch has been verified."""
 POLL_S: Final = 0.1
+GROUP_S: Final = 0.1
+"""No further reply joins a group after this time. Until it ends, its results wait, and so do other jobs."""
 RENEW_S: Final = 600.0
 """Interval for marking the blobs of waiting runs as used, which protects them from eviction."""
 
@@ -207,14 +211,21 @@ class Runner:
         self, on_end: Callable[[EndedRun], None], is_interrupted: Callable[[], bool]
     ) -> BaseException | None:
         is_fed, input_error, renewed = False, None, time.monotonic()
+        arrived: deque[tuple[_Try, Future[Any]]] = deque()
         while not self._is_over(is_fed) and not is_interrupted():
             with contextlib.suppress(queue.Empty):
-                if isinstance(event := self._events.get(timeout=POLL_S), tuple):
-                    self._receive(*event, on_end)
-                else:
-                    is_fed, input_error = True, event
-            if self._main.has_ended and self._open and self._events.empty():  # the open runs are on other streams
-                self._main.submit(None).result()  # raises why it has ended
+                while not arrived or not self._events.empty():
+                    if isinstance(event := self._events.get(timeout=POLL_S), tuple):
+                        arrived.append(event)
+                    else:
+                        is_fed, input_error = True, event
+                        break
+            if len(arrived) > 1 and self._may_group(arrived[0][1]):
+                self._settle_group(arrived, on_end)
+            elif arrived:
+                self._receive(*arrived.popleft(), on_end)
+            if self._main.has_ended and self._open and not arrived and self._events.empty():
+                self._main.submit(None).result()  # the open runs are on other streams, and this raises why it has ended
             if time.monotonic() - renewed > RENEW_S:
                 renewed = time.monotonic()
                 self._renew_blobs()
@@ -311,15 +322,37 @@ class Runner:
             self._folder.refresh()
             self._submit(following)
 
+    def _may_group(self, future: Future[Any]) -> bool:
+        """Whether a reply can be applied before those that precede it have been reported."""
+        has_reply = not (future.cancelled() or future.exception())
+        return has_reply and self._alone is None and self._halting.when == "never"
+
+    def _settle_group(self, arrived: deque[tuple[_Try, Future[Any]]], on_end: Callable[[EndedRun], None]) -> None:
+        applied, until = [], time.monotonic() + GROUP_S
+        try:
+            with self.destination.grouped():
+                while arrived and self._may_group(arrived[0][1]) and time.monotonic() < until:
+                    one, future = arrived.popleft()
+                    applied.append((one, future, self._apply(one, future)))
+        finally:
+            for one, future, outcome in applied:
+                self._follow(one, future, outcome, on_end)
+
+    def _is_retried(self, one: _Try, reply: RunReply) -> bool:
+        return not reply.error.startswith(SKIPPED_BY) and bool(
+            reply.failure and one.prepared and one.number < self._plan.tries and not self._halting.is_reached
+        )
+
+    def _record(self, one: _Try, reply: RunReply) -> CompletionRecord:
+        return NO_RECORD if self._is_retried(one, reply) else self._plan.record(one.ended(reply))
+
+    def _apply(self, one: _Try, future: Future[Any]) -> SettledRun | RunCourse:
+        assert one.prepared is not None
+        outcome = self._driver.settle(one.prepared, future.result(), one.run.number, partial(self._record, one))
+        self._created[one.order] += self._take_created()
+        return outcome
+
     def _settle(self, one: _Try, future: Future[Any], on_end: Callable[[EndedRun], None]) -> None:
-        def is_retried(reply: RunReply) -> bool:
-            return not reply.error.startswith(SKIPPED_BY) and bool(
-                reply.failure and one.prepared and one.number < self._plan.tries and not self._halting.is_reached
-            )
-
-        def record(reply: RunReply) -> CompletionRecord:
-            return NO_RECORD if is_retried(reply) else self._plan.record(one.ended(reply))
-
         outcome: SettledRun | RunCourse
         if isinstance(error := self._find_error(future), StreamEndedError) and one.discarded:
             self._policy.has_home = self._folder.is_unrestricted = False
@@ -329,19 +362,23 @@ class Runner:
             why_in_place = one.prepared and not one.prepared.has_view and one.prepared.why_in_place
             why = f"it {why_in_place}, but " if why_in_place and not str(error).startswith(SKIPPED_BY) else ""
             outcome = SettledRun(RunReply(started=time.time()).failed(why + str(error).partition("\n")[0]))
-            record(outcome.reply).write()
+            self._record(one, outcome.reply).write()
         else:
-            assert one.prepared is not None
-            outcome = self._driver.settle(one.prepared, future.result(), one.run.number, record)
-            self._created[one.order] += self._take_created()
+            outcome = self._apply(one, future)
+        self._follow(one, future, outcome, on_end)
+
+    def _follow(
+        self, one: _Try, future: Future[Any], outcome: SettledRun | RunCourse, on_end: Callable[[EndedRun], None]
+    ) -> None:
+        """End a run whose attempt has been applied or discarded, or start its next one."""
         self.notices.announce_start(self._policy.start)
-        if one.stream and (isinstance(outcome, RunCourse) or is_retried(outcome.reply)):
+        if one.stream and (isinstance(outcome, RunCourse) or self._is_retried(one, outcome.reply)):
             one.stream.report(uncounted=1, device=_read_reply(future).device)
         if isinstance(outcome, RunCourse):
             self._main.report(note=f"run {one.run.number} {outcome.cause}; it is repeated")
             discarded = (one._replace(discarded=None), future) if self._policy.has_home else None
             self._start(one._replace(course=outcome, discarded=discarded))
-        elif is_retried(outcome.reply):
+        elif self._is_retried(one, outcome.reply):
             self._main.report(note=f"run {one.run.number}: {outcome.reply.failure}; it is retried")
             self.on_retry(one.ended(outcome.reply))
             self._folder.refresh()

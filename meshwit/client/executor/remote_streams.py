@@ -196,6 +196,7 @@ class RemoteStream(Stream):
                     values = self._codec.decode(message.header, message.buffers)
                     with self._lock:
                         self._bytes_out -= sum(self._sizes.pop(number, 0) for number in message.numbers)
+                    self.wanted = message.wanted
                     pairs = zip(message.numbers, values, strict=True)
                     self._deliver_outcomes(
                         [(number, message.failures.get(number, value)) for number, value in pairs], message.slots

@@ -263,6 +263,10 @@ class StreamRun(Protocol):
         """Number of its tasks that may run at the same time."""
 
     @property
+    def wanted(self) -> int:
+        """See `StreamLeader.wanted`."""
+
+    @property
     def device(self) -> str:
         """This device's name in output prefixes; empty if it is alone."""
 

@@ -241,13 +241,14 @@ class Ended(msgspec.Struct, frozen=True, tag="ended"):
 
 class Outcomes(msgspec.Struct, frozen=True, tag="outcomes"):
     """Outcomes of stream items: the list of their values, with None for failed ones, and the reasons of the
-    failures."""
+    failures. `slots` and `wanted` are those of the `StreamLeader`."""
 
     numbers: list[int]
     header: bytes
     buffers: list[memoryview] = []
     failures: dict[int, TaskFault] = {}
     slots: int = 0
+    wanted: int = 0
 
 
 class StreamEnded(msgspec.Struct, frozen=True, tag="stream_ended"):

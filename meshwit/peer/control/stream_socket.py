@@ -153,9 +153,9 @@ async def _notify(
                 continue
             some = [outcomes.waiting.popleft() for _ in range(min(OUTCOMES_MAX, len(outcomes.waiting)))]
             if outcome_bytes * len(some) < QUICK_BYTES:
-                messages = outcomes_messages(some, codec, stream.slots)
+                messages = outcomes_messages(some, codec, stream.slots, stream.wanted)
             else:
-                messages = await asyncio.to_thread(outcomes_messages, some, codec, stream.slots)
+                messages = await asyncio.to_thread(outcomes_messages, some, codec, stream.slots, stream.wanted)
             outcome_bytes = sum(map(len, messages)) // len(some)
             for number, _ in some:  # first: the client sends more as soon as it has one of them
                 held.pop(number, None)
@@ -165,7 +165,7 @@ async def _notify(
         ending.cancel()
 
 
-def outcomes_messages(outcomes: Sequence[Outcome], codec: Codec, slots: int) -> list[bytes]:
+def outcomes_messages(outcomes: Sequence[Outcome], codec: Codec, slots: int, wanted: int = 0) -> list[bytes]:
     """Encode outcomes as messages of moderate size. A value that cannot be encoded becomes a failure."""
     failures = {number: value for number, value in outcomes if isinstance(value, TaskFault)}
     values = [None if number in failures else value for number, value in outcomes]
@@ -177,9 +177,10 @@ def outcomes_messages(outcomes: Sequence[Outcome], codec: Codec, slots: int) -> 
             raise CodecError(f"the value takes {size:,} bytes, at most {MESSAGE_BYTES_MAX:,}: make it a blob")
     except CodecError as reason:
         if len(outcomes) == 1:
-            return outcomes_messages([(numbers[0], TaskFault("unencodable", str(reason)))], codec, slots)
+            return outcomes_messages([(numbers[0], TaskFault("unencodable", str(reason)))], codec, slots, wanted)
         size = MESSAGE_BYTES_MAX
     if len(outcomes) > 1 and size > OUTCOMES_BYTES:
         half = len(outcomes) // 2
-        return outcomes_messages(outcomes[:half], codec, slots) + outcomes_messages(outcomes[half:], codec, slots)
-    return [encode(Outcomes(numbers, header, buffers, failures, slots))]
+        halves = outcomes[:half], outcomes[half:]
+        return [message for some in halves for message in outcomes_messages(some, codec, slots, wanted)]
+    return [encode(Outcomes(numbers, header, buffers, failures, slots, wanted))]

@@ -327,6 +327,14 @@ class WorkerPool:
         pairs = zip(self._crew.workers, self.lanes(str), strict=True)
         return next((each.item for worker, each in pairs if worker is not None and worker.pid == pid), None)
 
+    def list_items(self, pid: int) -> Sequence[int]:
+        """The items of the run that a worker process has, by position; empty in the cases of `item_of`."""
+        for slot, worker in enumerate(self._crew.workers):
+            run = self._core.running(slot) if worker is not None and worker.pid == pid else None
+            if run is not None and (record := self._batches.get(run.batch_id)) is not None:
+                return [record.numbers[position] for position in run.positions]
+        return ()
+
     def printed_by(self, slot: int, start: int, size: int, stderr: bool) -> bytes:
         """A part of what the task in a slot has printed so far."""
         return b"" if (worker := self._crew.workers[slot]) is None else worker.printed_part(start, size, stderr)

@@ -62,10 +62,12 @@ from meshwit.peer.exec.task_failures import failure_of
 from meshwit.pycall.pickling.call_loading import CallLoading, CallWithdrawn
 from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.system import SYSTEM
+from meshwit.workspace.file_view.batches.slot_batch import HOLD_S, SlotBatch
 from meshwit.workspace.file_view.call_protocol import TEMPLATE
 
 FLUSH_NS: Final = 5_000_000
-"""Results are held back for at most about this long, provided that tasks end."""
+"""Results are held back for at most about this long, provided that tasks end. See also `SlotBatch.held`."""
+_HOLD_NS: Final = int(HOLD_S * 1e9)
 _POOL: Final = "pool"
 
 
@@ -98,29 +100,32 @@ class WorkerConfig(msgspec.Struct, frozen=True):
     codec_setup: dict[str, Any] | None = None
 
 
-class _RunState:
+class _RunState(SlotBatch):
     """A run in progress. The main thread appends results, `WorkerRuntime.flush` takes them from the front."""
 
     __slots__ = (
         "failures",
         "files",
+        "flushed_ns",
         "inline",
         "is_loading",
         "outputs",
-        "position",
         "run",
         "seconds",
         "sent",
         "stop",
+        "timer",
         "values",
         "warnings",
     )
 
     def __init__(self, run: RunItems, inline: memoryview) -> None:
+        super().__init__()
         self.run = run
         self.inline = inline
         self.stop = run.count  # lowered by a recall
-        self.position = -1
+        self.flushed_ns = 0
+        self.timer: threading.Timer | None = None
         self.is_loading = False  # its first task has not begun, although `position` is 0
         self.sent = 0
         self.values: list[Any] = []
@@ -129,6 +134,11 @@ class _RunState:
         self.outputs: dict[int, str] = {}
         self.warnings: dict[int, list[ActivityWarning]] = {}
         self.files: list[str] = []
+
+    def is_flush_due(self, now_ns: int) -> bool:
+        """Whether the results must not wait for the next task. The last one goes with the end of the run."""
+        is_held = self.held == self.position and now_ns - self.flushed_ns < _HOLD_NS
+        return not is_held and self.position + 1 < self.stop
 
 
 class WorkerRuntime:
@@ -208,13 +218,25 @@ class WorkerRuntime:
             case Flush():
                 state_now = self._current
                 if state_now is not None:
-                    self._flush(state_now)
+                    self._flush_when_due(state_now)
             case SegmentsFreed(names):
                 self._segments.freed(names, _POOL)
             case Stop() if not self._prepared:
                 os._exit(0)  # it may still import the loader, and has nothing to clean up
             case (Release() | Stop()) as work:
                 self._queue.put(work)
+
+    def _flush_when_due(self, state: _RunState) -> None:
+        """Flush during a task. Held results get a timer, whose thread can also wait for their commit."""
+        if state.held < state.sent:
+            self._flush(state)
+            return
+        if state.timer is not None:
+            state.timer.cancel()
+        due_s = (state.flushed_ns + _HOLD_NS - time.perf_counter_ns()) / 1e9
+        state.timer = timer = threading.Timer(due_s, self._flush, [state])
+        timer.name, timer.daemon = "meshwit-flush", True
+        timer.start()
 
     def _recall(self, serial: int) -> None:
         state = self._runs.get(serial)
@@ -312,8 +334,10 @@ class WorkerRuntime:
         elif function is None:
             function = TaskFailure("unloadable", "", f"step {state.run.step} was never prepared")
         if callable(function):
+            SlotBatch.current, state.items = state, items
             with collect_warnings() as warnings:
                 self._run_tasks(state, function, items, warnings)
+            SlotBatch.current, state.items = None, []
         else:
             for position in range(state.run.count):
                 state.failures[position] = function
@@ -323,6 +347,8 @@ class WorkerRuntime:
         state.inline = memoryview(b"")
         del items
         self._flush(state, finished=True)
+        if state.timer is not None:
+            state.timer.cancel()
         self._current = None
         cells[progress_page.SERIAL] = 0
 
@@ -333,7 +359,7 @@ class WorkerRuntime:
         lseek, clock = os.lseek, time.perf_counter_ns
         add_value, add_seconds = state.values.append, state.seconds.append
         files, flush_ns = TASK_ENTRIES, self.flush_ns
-        flushed = now = clock()
+        flushed = now = state.flushed_ns = clock()
         for position in range(state.run.count):
             cells[2] = now  # STARTED_NS; literal indices, since this loop is the cost of a no-op task
             cells[1] = state.position = position  # POSITION
@@ -359,7 +385,7 @@ class WorkerRuntime:
             value = None
             started, now = now, clock()
             add_seconds((now - started) * 1e-9)
-            if now - flushed >= flush_ns and position + 1 < state.stop:  # the last result goes with the end of the run
+            if now - flushed >= flush_ns and state.is_flush_due(now):
                 self._flush(state)
                 flushed = now = clock()
 
@@ -373,11 +399,15 @@ class WorkerRuntime:
             count = len(state.seconds)  # appended last: values, failures and outputs are complete
             if not count and not finished:
                 return
-            first = state.sent
+            if state.commit is not None:
+                state.failures |= {place: failure_of("raised", error) for place, error in state.commit().items()}
+            first, state.flushed_ns = state.sent, time.perf_counter_ns()
             state.sent = end = first + count
             values, seconds = state.values[:count], state.seconds[:count]
             del state.values[:count], state.seconds[:count]
             failures = {p: state.failures[p] for p in list(state.failures) if first <= p < end}
+            for position in failures:  # a call may have returned, and then failed to commit
+                values[position - first] = None
             outputs = {p: state.outputs.pop(p) for p in list(state.outputs) if p < end}
             warnings = {p: state.warnings.pop(p) for p in list(state.warnings) if p < end}
             files = state.files[:]

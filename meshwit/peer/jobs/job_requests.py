@@ -598,6 +598,11 @@ class LedStream:
         return self._leader.slots
 
     @property
+    def wanted(self) -> int:
+        """See `StreamLeader.wanted`."""
+        return self._leader.wanted
+
+    @property
     def device(self) -> str:
         """This device's name in output prefixes; empty if it is alone."""
         return self._leader_service.name if len(self._leader_service.workers) > 1 else ""

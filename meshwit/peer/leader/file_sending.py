@@ -7,6 +7,7 @@ A task's file is written when its first result arrives, so duplicate and lost at
 
 from __future__ import annotations
 
+import contextlib
 import os
 import tempfile
 from collections import Counter
@@ -186,6 +187,10 @@ class TaskFolder:
         self._runs = {number: known for number, known in self._runs.items() if not known[0].ended}
         self._runs[step.number] = step, runs
         runs.requirements = list_conditions(step.settings.requires)
+
+    def group_runs(self, step: int) -> contextlib.AbstractContextManager[object]:
+        """See `StepRuns.grouped`."""
+        return self._runs[step][1].grouped() if step in self._runs else contextlib.nullcontext()
 
     def finish_run(self, step: int, number: int, peer: PeerId, reply: object) -> step_runs.RunVerdict:
         """See `StepRuns.finish`. Raises KeyError if an earlier leader prepared the run."""

@@ -48,6 +48,8 @@ from meshwit.workspace.file_view.view_or_copy import explain_copying
 IN_FLIGHT_MAX: Final = 8192
 STREAM_SCHEDULING: Final = msgspec.structs.replace(SCHEDULING, batch_items_max=1024)
 """Batches are shorter because the size of items is known from samples only."""
+AHEAD_BATCHES: Final = 4
+"""A slot has two batches, and each is half of its share of the waiting items."""
 REPORT_INTERVAL_S: Final = 0.1
 NEXT_ITEMS_S: Final = 0.5
 """Time for the caller to send more items, before an idle stream releases the results of lenders."""
@@ -106,6 +108,7 @@ class StreamLeader(Leader):
         name = self._activities[0].name if self._activities else ""
         self.script = ir.CompiledScript({}, [], "", name, offer)
         self.returned: list[Any] = []
+        self._config = STREAM_SCHEDULING.for_own_files() if settings.runs_programs else STREAM_SCHEDULING
         self._step = StepRun(
             next(numbers),
             (),
@@ -116,7 +119,7 @@ class StreamLeader(Leader):
             activity=name,
             span=_NOWHERE,
             single=False,
-            config=STREAM_SCHEDULING,
+            config=self._config,
             complete=False,
         )
         if for_program:
@@ -169,6 +172,18 @@ class StreamLeader(Leader):
     def forbid_duplicates(self) -> None:
         """Start no second copies from now on: the calls have turned out to use files."""
         self._step.scheduler.forbid_duplicates()
+
+    def note_own_files(self) -> None:
+        """Make longer batches from now on: each call has turned out to use files of its own."""
+        self._config = self._config.for_own_files()
+        self._step.scheduler.configure(self._step.scheduler.config.for_own_files())
+
+    @property
+    def wanted(self) -> int:
+        """How many items the caller must keep here to fill the batches of tasks with files; 0 for other tasks."""
+        if self._config is STREAM_SCHEDULING:
+            return 0
+        return max(1, int(min(IN_FLIGHT_MAX, AHEAD_BATCHES * self._config.batch_s * self._step.scheduler.speed)))
 
     def runs_only_at(self, peer: PeerId, item: int) -> bool:
         """True if a peer's result for an item will count, and no second copy has started."""
@@ -391,7 +406,7 @@ class StreamLeader(Leader):
         """Schedule by the size of these items, unless larger ones may still wait."""
         scheduler = self._step.scheduler
         if len(items) + self.in_flight > 1:
-            config = STREAM_SCHEDULING.for_items_of(self._estimates.item_bytes(items))
+            config = self._config.for_items_of(self._estimates.item_bytes(items))
             if config.send_s > scheduler.config.send_s or not scheduler.pending_count:
                 scheduler.configure(config)
 

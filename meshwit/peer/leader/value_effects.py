@@ -37,6 +37,7 @@ from meshwit.peer.leader.effects import (
     StepOver,
     WorkerReport,
 )
+from meshwit.peer.leader.file_sending import TaskFolder
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.progress.reported_times import read_run_times
 from meshwit.peer.leader.script.journal import Answer
@@ -150,28 +151,21 @@ def _write_files(
     if step is None or step.paths is None or step.paths.write_call is None or folder is None:
         return [], read
     values, faults, warnings = list(read.values), dict(read.faults), {}
-    for place, number in enumerate(read.numbers):
-        if number in faults or number >= step.total or step.settled(number):
-            continue
-        result, values[place] = values[place], None
-        with collect_warnings() as warnings[number]:
-            try:
-                _, value, arguments = result
-                if not step.settings.runs_programs:
-                    folder.write(step.paths, step.items[number], arguments)
-                else:
-                    end, cause = folder.finish_run(step.number, number, report.peer, *arguments)
-                    if kind := _FAULT_KINDS.get(end.name):
-                        message = f"it {cause}" if kind in (DISCARDED, CONTESTED) else cause
-                        output = value["stdout"] + value["stderr"] if kind == RUN_FAILED else ""
-                        faults[number] = TaskFault(kind, message, output=output, span=step.paths.write_call.span)
-                values[place] = value
-            except Exception as reason:
-                message = exception_message(type_name(reason), str(reason))
-                has_run = step.settings.runs_programs and isinstance(reason, ValueError)
-                faults[number] = TaskFault(
-                    "unencodable" if has_run else "raised", message, span=step.paths.write_call.span
-                )
+    open_places = {
+        place: number
+        for place, number in enumerate(read.numbers)
+        if number not in faults and number < step.total and not step.settled(number)
+    }
+    try:
+        with folder.group_runs(step.number):
+            for place, number in open_places.items():
+                with collect_warnings() as warnings[number]:
+                    values[place], fault = _write_file(folder, step, number, report.peer, values[place])
+                faults |= {number: fault} if fault else {}
+    except OSError as reason:
+        faults = (
+            dict.fromkeys(open_places.values(), TaskFault("raised", f"could not store its files: {reason}")) | faults
+        )
     notes = msgspec.structs.replace(
         report.done,
         warnings={item: each for item, each in warnings.items() if each},
@@ -180,6 +174,28 @@ def _write_files(
     folder.access_log.clear()
     read = msgspec.structs.replace(read, values=values, faults=faults, unfit=True, size=size_of([values], sampled=True))
     return leader.take_notes(report.peer, notes, now), _log_changes(leader, notes, read)
+
+
+def _write_file(
+    folder: TaskFolder, step: StepRun, number: int, peer: PeerId, result: Any
+) -> tuple[Any, TaskFault | None]:
+    """Make the deferred write of one item, or settle its run. Returns its value, and the fault if it has failed."""
+    assert step.paths is not None and step.paths.write_call is not None
+    span = step.paths.write_call.span
+    try:
+        _, value, arguments = result
+        if not step.settings.runs_programs:
+            folder.write(step.paths, step.items[number], arguments)
+            return value, None
+        end, cause = folder.finish_run(step.number, number, peer, *arguments)
+        if not (kind := _FAULT_KINDS.get(end.name)):
+            return value, None
+        message = f"it {cause}" if kind in (DISCARDED, CONTESTED) else cause
+        output = value["stdout"] + value["stderr"] if kind == RUN_FAILED else ""
+        return value, TaskFault(kind, message, output=output, span=span)
+    except Exception as reason:
+        kind = "unencodable" if step.settings.runs_programs and isinstance(reason, ValueError) else "raised"
+        return None, TaskFault(kind, exception_message(type_name(reason), str(reason)), span=span)
 
 
 def _log_changes(leader: JobLeader, done: TaskResults, read: ReportedResults) -> ReportedResults:

@@ -190,6 +190,11 @@ class GridScheduler:
         )
         return min(lengths, default=0.0) if self._rates.measured else 0.0
 
+    @property
+    def speed(self) -> float:
+        """The work that all peers together do in a second; 0 until it has been measured."""
+        return self._forecast.speed if self._forecast.rates.measured else 0.0
+
     def configure(self, config: SchedulerConfig) -> None:
         """Use these settings for further decisions."""
         self.config = self._forecast.config = config

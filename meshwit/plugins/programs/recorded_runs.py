@@ -5,6 +5,7 @@ A run in the log is never applied again: its worker only gets the recorded reply
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import itertools
 import os
@@ -133,6 +134,10 @@ class RecordedRuns(StepRuns):
         return self._log.find_ended(*self._identify(number))
 
     # --- settling ----------------------------------------------------------------------------------------------------
+
+    def grouped(self) -> contextlib.AbstractContextManager[object]:
+        """Each run takes the lock of the change log, which must come before that of the folder."""
+        return contextlib.nullcontext()
 
     def finish(self, number: int, peer: PeerId, reply: object) -> RunVerdict:
         """See `StepRuns`. Also raises OSError."""

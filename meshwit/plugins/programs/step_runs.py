@@ -6,6 +6,7 @@ import enum
 import os
 import uuid
 from collections.abc import Callable, Collection, Mapping
+from contextlib import AbstractContextManager
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -147,6 +148,10 @@ class StepRuns:
         return self._folder.prepare(
             command, values, options, stdin, course=course, audience=audience, may_be_copied=False
         )
+
+    def grouped(self) -> AbstractContextManager[object]:
+        """Surrounds the `finish` of runs that were reported together; see `Destination.grouped`."""
+        return self._settlement.destination.grouped()
 
     def finish(self, number: int, peer: PeerId, reply: object) -> RunVerdict:
         """Apply the changes of an item's program if its attempt counts. Raises ValueError."""

@@ -1,7 +1,7 @@
 """Surrounds the calls of a worker process that runs in a file view; see `workspace.file_view.call_server`.
 
 A call that has touched no file costs one look at a shared byte. After any other, the caller's device validates what it
-has read, and applies what it has written.
+has read, and applies what it has written. That happens before its result is sent, but the next call may be running.
 """
 
 from __future__ import annotations
@@ -11,7 +11,9 @@ import mmap
 import os
 import socket
 import sys
+import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from pathlib import Path
@@ -22,6 +24,8 @@ from meshwit.outcome import PickledError
 from meshwit.pycall.pickling.call_loading import CallWithdrawn
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker.file_guard import NEEDS_HOME, SHARED_STATE, SHARES, ForeignFileError, ForeignFiles
+from meshwit.workspace.file_view.batches.slot_batch import SlotBatch
+from meshwit.workspace.file_view.batches.task_words import find_call_words, list_words
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd
 
 _launcher = lazy_module("meshwit.system.mounting.launcher")
@@ -67,6 +71,11 @@ class ViewedCalls:
         self._locked: set[bytes] = set()
         self._shared_folders: dict[str, int] = {}
         self._searched: set[str] = set()
+        self._asking = threading.Lock()
+        self._batch: SlotBatch | None = None
+        """The batch whose words the server has."""
+        self._has_used_files = False
+        self._queued: deque[int] = deque()
         sys.addaudithook(self._audit)
 
     @classmethod
@@ -89,6 +98,8 @@ class ViewedCalls:
         def call(item: Any) -> Any:
             if step != self._step:
                 self.begin(folder, step)
+            if self._batch is not None and self._batch is not SlotBatch.current:
+                self._announce(SlotBatch.current if self._has_used_files else None)
             if not self._was_withdrawn:
                 self._began = time.monotonic()
             ForeignFiles.call_failed = self._was_withdrawn = False
@@ -106,6 +117,11 @@ class ViewedCalls:
             return value
 
         return call
+
+    def _announce(self, batch: SlotBatch | None) -> None:
+        """End the server's batch, and begin the next. Calls that use no files do not pay for this."""
+        self._batch, self._has_used_files = batch, False
+        self._request("batch", list_words(batch, find_call_words) if batch else {})
 
     def report(self, line: bytes) -> None:
         """Add to the file `CallerContext.report`, which is outside the view."""
@@ -130,6 +146,10 @@ class ViewedCalls:
             raise ForeignFileError(self._refusal)
         if not self._flag[0]:
             return
+        batch = SlotBatch.current
+        if batch is not self._batch:
+            self._announce(batch)
+        self._has_used_files = True
         shared = {os.fsencode(os.path.realpath(folder)): lookups for folder, lookups in self._shared_folders.items()}
         searched = set(map(os.path.realpath, self._searched))
         imports = [folder for folder in map(_resolve, sys.path) if folder not in searched]
@@ -141,19 +161,30 @@ class ViewedCalls:
             imports,
             self._began,
             list(map(os.fsencode, searched)),
+            batch.position if batch else -1,
         )
         self._locked, self._shared_folders, self._searched = set(), {}, set()
-        _, fault, self.stamps = self._request("finish", tuple(end))
+        _, fault, self.stamps, is_queued = self._request("finish", tuple(end))
         if fault:
-            kinds = _observations.ViewFaultKind
-            errors = {kinds.CHANGED: OutdatedForeignFileError, kinds.UNSUPPORTED: UnviewableForeignFileError}
-            error = SoftwareForeignFileError if fault[2] else errors.get(fault[0], ForeignFileError)
-            raise error(f"{NEEDS_HOME}, since it {fault[1]}") from None
+            raise _describe_fault(*fault) from None
+        if is_queued and batch:
+            self._queued.append(batch.position)
+            batch.held, batch.commit = batch.position, self._commit
+
+    def _commit(self) -> dict[int, BaseException]:
+        """See `SlotBatch.commit`."""
+        queued = [self._queued.popleft() for _ in range(len(self._queued))]  # the running call may add its own
+        try:
+            faults = self._request("commit")[1] if queued else {}
+        except ForeignFileError as error:
+            return dict.fromkeys(queued, error)
+        return {position: _describe_fault(*fault) for position, fault in faults.items()}
 
     def _request(self, *message: object) -> Any:
         try:
-            _launcher.send_message(self._channel, message)
-            return _launcher.receive_message(self._channel)[0]
+            with self._asking:
+                _launcher.send_message(self._channel, message)
+                return _launcher.receive_message(self._channel)[0]
         except OSError:
             raise ForeignFileError("lost its view") from None
 
@@ -173,6 +204,13 @@ class ViewedCalls:
         elif event == PROGRAM_FILE or (arguments in SHARED_STATE and _is_sent_by_caller()):
             self._refusal = f"shares {arguments[0]} with its caller" if event == PROGRAM_FILE else SHARES
             raise ForeignFileError(self._refusal)
+
+
+def _describe_fault(kind: int, detail: str, is_of_sharing: bool) -> ForeignFileError:
+    kinds = _observations.ViewFaultKind
+    errors = {kinds.CHANGED: OutdatedForeignFileError, kinds.UNSUPPORTED: UnviewableForeignFileError}
+    error = SoftwareForeignFileError if is_of_sharing else errors.get(kind, ForeignFileError)
+    return error(f"{NEEDS_HOME}, since it {detail}")
 
 
 @lru_cache(256)

@@ -9,7 +9,7 @@ import stat
 import struct
 import sys
 import time
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence, Set
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -32,20 +32,27 @@ def hold_file_locks(paths: Iterable[bytes], patience_s: float) -> contextlib.Exi
 
 
 def exclude_lock_holders(
-    paths: Iterable[bytes], patience_s: float, *, is_writer: bool, changing: Container[bytes]
+    paths: Iterable[bytes],
+    patience_s: float,
+    *,
+    is_writer: bool,
+    changing: Container[bytes],
+    own: Set[tuple[int, int]] | None = None,
 ) -> contextlib.ExitStack:
     """Keep other programs from locking files exclusively; a writer also keeps them from sharing mere lock files.
 
     Files that this process has open are left out: closing another descriptor would release its `lockf` locks. Those
     that it is `changing` are only tested, since a lock on an SMB share would stop that too.
 
+    Args:
+        own: a recent result of `identify_open_files`.
+
     Raises:
         BlockingIOError: its `filename` stays locked.
     """
     found = _identify(paths)
-    if found:
-        for own in _identify(b"/proc/self/fd/" + name for name in os.listdir(b"/proc/self/fd")):
-            found.pop(own, None)
+    for file in found.keys() & (own or identify_open_files()) if found else ():
+        del found[file]
     steps = [
         partial(
             _share,
@@ -57,6 +64,11 @@ def exclude_lock_holders(
         for place, (size, path) in enumerate(sorted(found.values()))
     ]
     return _lock_all(steps, patience_s)
+
+
+def identify_open_files() -> Set[tuple[int, int]]:
+    """Return the disk and inode of each file and folder that this process has open."""
+    return _identify(b"/proc/self/fd/" + name for name in os.listdir(b"/proc/self/fd")).keys()
 
 
 def _identify(paths: Iterable[bytes]) -> dict[tuple[int, int], tuple[int, bytes]]:
@@ -78,7 +90,7 @@ def _lock_all(steps: Sequence[Callable[[contextlib.ExitStack], None]], patience_
                 for lock in steps:
                     lock(stack)
             except BlockingIOError:
-                if time.monotonic() > until:
+                if time.monotonic() >= until:
                     raise
             else:
                 return stack.pop_all()

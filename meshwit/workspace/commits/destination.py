@@ -20,6 +20,7 @@ from meshwit.blob import BlobSource
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
+from meshwit.system.disks.file_sync import sync_paths
 from meshwit.system.file_leases import is_open_for_writing
 from meshwit.workspace.commits import undo
 from meshwit.workspace.commits.journal import FolderJournal, note_job_log
@@ -124,6 +125,11 @@ class Destination:
         self._job_changes = JobChanges(folder, job)
         self._unpruned_bytes = 0
         self._has_work_in_place = self._has_job_log = self.syncs_at_once = False
+        self._group: contextlib.ExitStack | None = None
+        """What the attempts of a group share, if one is open."""
+        self._is_locked = False
+        self._unsynced: list[Path] = []
+        self._own_files: Set[tuple[int, int]] | None = None
 
     def note_work_in_place(self) -> None:
         """Let `undo` report that the journal does not cover all of the job."""
@@ -134,6 +140,23 @@ class Destination:
     def begin_next_round(self) -> None:
         """Let further tasks replace what earlier ones wrote, as they would in a loop."""
         self._written = set()
+
+    @contextlib.contextmanager
+    def grouped(self) -> Iterator[None]:
+        """Keep the folder locked between the attempts that a block applies. Each is still a transaction of its own.
+
+        No other thread may apply any meanwhile. The block must not wait for anything else, nor report a result.
+
+        Raises:
+            OSError: with `syncs_at_once`, the new files of the block could not be made durable.
+        """
+        try:
+            with contextlib.ExitStack() as self._group:
+                yield
+        finally:
+            unsynced, self._unsynced, self._group, self._own_files = self._unsynced, [], None, None
+        sync_paths(unsynced)
+        self._prune_if_due()
 
     def apply(self, attempt: Attempt, label: str, record: CompletionRecord = NO_RECORD) -> AppliedAttempt | Discard:
         """Validate an attempt, and apply it if it counts. `label` is for the names of conflicting files.
@@ -148,7 +171,7 @@ class Destination:
         if attempt.kinds is not None:
             attempt = attempt._replace(tool_state=select_tool_state(attempt.changes, attempt.kinds))
         try:
-            locks = _exclude_lock_holders(attempt)
+            locks = self._exclude_lock_holders(attempt)
         except BlockingIOError as error:
             detail = f"opened {display_path(error.filename)}, which another program has locked"
             return Discard(DiscardReason.LOCKED, detail, [error.filename])
@@ -165,24 +188,59 @@ class Destination:
             record.write()
             return AppliedAttempt(Approval({}, set()), [], edits=edits)
         with self._lock:
-            # A journal can expire or be deleted while its job is running.
-            if self._journal is None or not self._journal.path.exists():
-                self._journal = FolderJournal.create(self._folder, self.job, self.title)
-                if self._has_work_in_place:
-                    self._journal.mark_incomplete()
-                undo.prune(only_if_due=True)
-            if record.has_job_log and not self._has_job_log:
-                self._has_job_log = True
-                note_job_log(self._journal.path)
-            with self._journal.locked():
-                outcome = self._apply(self._journal, attempt, label, record)
+            with contextlib.ExitStack() as alone:
+                journal = self._lock_journal(self._group or alone)
+                if record.has_job_log and not self._has_job_log:
+                    self._has_job_log = True
+                    note_job_log(journal.path)
+                outcome = self._apply(journal, attempt, label, record)
                 if isinstance(outcome, Discard) and outcome.paths and attempt.tool_state >= set(outcome.paths):
-                    outcome = self._apply(self._journal, attempt, label, record)  # it changed during staging
-            # Pruning locks the folders of the journals that it shrinks, so this one must be unlocked by now.
-            if self._unpruned_bytes > undo.PRUNE_EVERY_BYTES:
-                self._unpruned_bytes = 0
-                undo.prune()
+                    outcome = self._apply(journal, attempt, label, record)  # it changed during staging
+            self._prune_if_due()
         return outcome
+
+    def _lock_journal(self, stack: contextlib.ExitStack) -> FolderJournal:
+        """Return the journal, which stays locked until the stack is closed."""
+        # A journal can expire or be deleted while its job is running.
+        if self._journal is None or not (self._is_locked or self._journal.path.exists()):
+            self._journal = FolderJournal.create(self._folder, self.job, self.title)
+            if self._has_work_in_place:
+                self._journal.mark_incomplete()
+            undo.prune(only_if_due=True)
+        if not self._is_locked:
+            stack.enter_context(self._journal.locked())
+            stack.enter_context(self._journal.file.kept_open())
+            self._is_locked = True
+            stack.callback(setattr, self, "_is_locked", False)
+        return self._journal
+
+    def _prune_if_due(self) -> None:
+        # Pruning locks the folders of the journals that it shrinks, so this one must be unlocked.
+        if self._unpruned_bytes > undo.PRUNE_EVERY_BYTES and not self._is_locked:
+            self._unpruned_bytes = 0
+            undo.prune()
+
+    def _exclude_lock_holders(self, attempt: Attempt) -> contextlib.ExitStack:
+        """Keep other programs from locking what an attempt has opened. Raises BlockingIOError if one holds a lock.
+
+        A lock in a view does not meet those of other programs, so the attempt must count while they hold none.
+        """
+        if SYSTEM.name != "linux" or attempt.observations is None or not attempt.can_repeat:
+            return contextlib.ExitStack()
+        paths = attempt.observations.list_lockable(attempt.changes)
+        paths = list(filter(attempt.kinds.is_data, paths)) if attempt.kinds else paths
+        changing = {
+            attempt.observations.lengthen(path) for path, change in attempt.changes.items() if not change.is_empty_file
+        }
+        exclude: Callable[..., contextlib.ExitStack] = partial(
+            _file_locks.exclude_lock_holders, paths, is_writer=bool(attempt.changes), changing=changing
+        )
+        if self._group is not None and paths:
+            self._own_files = self._own_files or _file_locks.identify_open_files()
+            with contextlib.suppress(BlockingIOError):
+                return exclude(0.0, own=self._own_files)
+            self._group.close()  # the holder may be another job's commit, which waits for the folder
+        return exclude(LOCKED_S)
 
     def _check_paths(self, attempt: Attempt) -> Discard | None:
         """Discard an attempt whose changes are malformed or leave the folder, before any of its paths is used."""
@@ -229,14 +287,10 @@ class Destination:
             record.note(plan.describe(verdict.actions), plan.conflicts, attempt.tool_state)
         plan.transaction.records = [(os.fsencode(file.absolute()), _size_of(file)) for file in record.files]
         try:
-            with journal.staging([file.spare for file in plan.staged]):
-                # Hard links come last, since they may refer to other staged files.
-                for file in sorted(plan.staged, key=lambda staged: bool(staged.change.same_as)):
-                    with _naming_errors(file.path):
-                        plan.stage(file, self._store)
-                plan.check_spellings()
+            with journal.staging(plan.list_spares()):
+                plan.stage(self._store)
                 # Staging and syncing can take seconds, so they precede the lock that keeps runs from getting copies.
-                journal.sync_ahead(plan.transaction, always=self.syncs_at_once)
+                journal.sync_ahead(plan.transaction, always=self.syncs_at_once and self._group is None)
                 with FOLDER_LOCK:
                     if attempt.can_repeat and (edited := self._find_edited(plan.transaction, current)):
                         return describe_conflict(edited)
@@ -252,6 +306,8 @@ class Destination:
                 raise
             cause = "that are one name on this disk" if reason.errno == errno.EEXIST else "on another disk"
             return Discard(DiscardReason.SPECIAL, f"changed files {cause}")
+        if self.syncs_at_once and self._group is not None:
+            self._unsynced += [self._folder / os.fsdecode(step.path) for step in plan.transaction.placed]
         self._written.update(path for path, action in verdict.actions.items() if action in _WRITES)
         kept = [step.path for step in plan.transaction.taken if not step.is_moved]
         if not attempt.is_finished:
@@ -331,39 +387,12 @@ class Destination:
             return have_same_start(old, new, now.size)
 
 
-@contextlib.contextmanager
-def _naming_errors(path: bytes) -> Iterator[None]:
-    """Put a file's own name into the message of an error, since the user has never seen its staged name."""
-    try:
-        yield
-    except OSError as reason:
-        raise OSError(reason.errno, f"{display_path(path)}: {reason.strerror or reason}") from None
-
-
 def _is_being_written(file: Path, path: bytes, attempt: Attempt) -> bool:
     change, read = attempt.changes.get(path), attempt.findings.read
     if not (change and change.source == path and change.content is not None and is_open_for_writing(file)):
         return False
     is_update = read is None or path in read
     return is_update or (attempt.can_repeat and not SYSTEM.is_on_network(file.parent))  # there, all files seem open
-
-
-def _exclude_lock_holders(attempt: Attempt) -> contextlib.ExitStack:
-    """Keep other programs from locking what an attempt has opened. Raises BlockingIOError if one holds a lock.
-
-    A lock in a view does not meet those of other programs, so the attempt must count while they hold none.
-    """
-    if SYSTEM.name != "linux" or attempt.observations is None or not attempt.can_repeat:
-        return contextlib.ExitStack()
-    paths = attempt.observations.list_lockable(attempt.changes)
-    paths = list(filter(attempt.kinds.is_data, paths)) if attempt.kinds else paths
-    changing = {
-        attempt.observations.lengthen(path) for path, change in attempt.changes.items() if not change.is_empty_file
-    }
-    locks: contextlib.ExitStack = _file_locks.exclude_lock_holders(
-        paths, LOCKED_S, is_writer=bool(attempt.changes), changing=changing
-    )
-    return locks
 
 
 def _size_of(file: Path) -> int:

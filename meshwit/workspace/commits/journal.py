@@ -39,7 +39,7 @@ from meshwit.workspace.commits.sync_groups import GroupMarker, SyncGroup, list_m
 from meshwit.workspace.commits.transaction_checks import has_begun_placing, is_in_effect, select_lost
 from meshwit.workspace.commits.transactions import Transaction, TransactionSteps
 from meshwit.workspace.folder_listing import KEPT_FOLDER
-from meshwit.workspace.paths import status_of
+from meshwit.workspace.paths import remove_tree, status_of
 
 FORMAT: Final = 1
 SYNCED_ADDITIONS_MAX: Final = 10
@@ -120,6 +120,7 @@ class FolderJournal:
         self._lock: BinaryIO | None = None
         self._group: SyncGroup | None = None
         self._synced_before = 0
+        self._is_committed = False
         self._kept_for: dict[Path, Path] = {}
 
     @classmethod
@@ -298,6 +299,7 @@ class FolderJournal:
         # This precedes the last phase, so that an interruption reverses the task's record together with its files.
         record()
         self._advance(offset, transaction, Phase.DONE)
+        self._is_committed = transaction.only_adds  # all that was staged has its name, so nothing is left to settle
         return list(steps.notes.values())
 
     def undo(self, record: JournalRecord) -> dict[bytes, str]:
@@ -323,6 +325,7 @@ class FolderJournal:
         """
         assert self._lock is not None
         notes: dict[bytes, str] = {}
+        self._is_committed = False
         data = msgspec.msgpack.encode(_Unfinished(os.fsencode(self.path), offset, staged, is_undo))
         with self._join_group(offset, is_undo=is_undo) as group:
             try:
@@ -333,7 +336,8 @@ class FolderJournal:
                     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
                 yield notes
             finally:
-                notes |= self._settle_noted(_Unfinished(b"", offset, staged, is_undo))
+                if not self._is_committed:
+                    notes |= self._settle_noted(_Unfinished(b"", offset, staged, is_undo))
                 self._lock.truncate(0)
 
     def _advance(self, offset: int, transaction: Transaction, phase: Phase) -> None:
@@ -402,12 +406,14 @@ class FolderJournal:
 
     def _settle_noted(self, unfinished: _Unfinished) -> dict[bytes, str]:
         """Reverse the record unless it is done, and remove the staged files."""
-        notes = {}
+        notes, staged = {}, unfinished.staged
         if (record := next(self.file.read(unfinished.offset), None)) is None:
             self.file.truncate(unfinished.offset)
         elif record.phase in UNFINISHED_PHASES:
             notes = self._reverse(record, is_undo=unfinished.is_undo)
-        self._remove_staged(unfinished.staged, keeps=unfinished.is_undo)
+        if record is not None and record.phase is not Phase.DONE:  # the files of staged folders were not noted
+            staged = list(dict.fromkeys((*staged, *record.transaction.list_staged())))
+        self._remove_staged(staged, keeps=unfinished.is_undo)
         if record is None or record.phase is not Phase.DONE:
             self.remove_empty_folders()
         return notes
@@ -432,7 +438,7 @@ class FolderJournal:
             self.file.truncate(records[-1].end if records else offset)
         for name in {name for marker in markers for name in marker.list_staging_folders()}:
             for file in (self.folder / os.fsdecode(name)).glob(f"{self._staging_prefix}*.part"):
-                remove_file(file)
+                _remove_spare(file)
         self.remove_empty_folders()
         sync_paths([*self._list_touched(additions), self.file.path])
 
@@ -459,7 +465,15 @@ class FolderJournal:
                 if keeps:
                     with contextlib.suppress(OSError):
                         file.rename(os.fsdecode(self.name_kept_file(file.parent)))
-                file.unlink(missing_ok=True)
+                _remove_spare(file)
+
+
+def _remove_spare(spare: Path) -> None:
+    """Remove a staged file or folder, if it is there."""
+    if spare.is_dir() and not spare.is_symlink():
+        remove_tree(spare)
+    else:
+        remove_file(spare)
 
 
 def _settle_folder(path: Path, lock: BinaryIO) -> None:

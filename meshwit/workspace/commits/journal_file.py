@@ -14,10 +14,11 @@ import struct
 import zlib
 from collections.abc import Container, Iterator
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import BinaryIO, Final, NamedTuple
 
 import msgspec
 
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.disks.file_sync import sync_paths
 from meshwit.workspace.commits.transactions import Transaction
 from meshwit.workspace.paths import status_of
@@ -51,6 +52,21 @@ class JournalFile:
 
     def __init__(self, path: Path) -> None:
         self.path = path
+        self._kept: BinaryIO | None = None
+
+    @contextlib.contextmanager
+    def kept_open(self) -> Iterator[None]:
+        """Let the changes of a block share one descriptor."""
+        with self._open() as self._kept:
+            try:
+                yield
+            finally:
+                self._kept = None
+
+    def _open(self) -> contextlib.AbstractContextManager[BinaryIO]:
+        if self._kept is not None:
+            return contextlib.nullcontext(self._kept)
+        return open(open_descriptor(self.path, os.O_RDWR | os.O_CREAT), "r+b", 0)
 
     @property
     def size(self) -> int:
@@ -77,9 +93,11 @@ class JournalFile:
     def append(self, transaction: Transaction, phase: Phase) -> int:
         """Add a record, and return its offset."""
         body = msgspec.msgpack.encode(transaction)
-        with self.path.open("ab") as file:
-            offset = file.tell()
-            file.write(_HEAD.pack(phase, len(body), zlib.crc32(body)) + body)
+        data = memoryview(_HEAD.pack(phase, len(body), zlib.crc32(body)) + body)
+        with self._open() as file:
+            offset = file.seek(0, os.SEEK_END)
+            while data:  # the file is unbuffered, so a write can be short
+                data = data[file.write(data) :]
         return offset
 
     def sync(self) -> None:
@@ -91,7 +109,7 @@ class JournalFile:
 
     def set_phase(self, offset: int, phase: Phase) -> None:
         """Change the phase of a record."""
-        with self.path.open("r+b", 0) as file:
+        with self._open() as file:
             file.seek(offset)
             file.write(bytes([phase]))
 

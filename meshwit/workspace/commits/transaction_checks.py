@@ -27,6 +27,7 @@ def select_lost(folder: Path, additions: Sequence[JournalRecord]) -> list[Journa
         is_missing = index >= present and bool(transaction.placed or transaction.made_folders)
         # Removing a run from a job log removes all later lines too, so those runs must not stay applied.
         is_unlogged = bool(transaction.records) and (is_log_cut or record.phase in UNFINISHED_PHASES)
+        is_missing |= any(_exists(folder, spare) for spare in transaction.staged_folders.values())
         if is_missing or is_unlogged or any(_is_damaged(folder, step) for step in transaction.placed):
             lost.append(record)
             is_log_cut |= bool(transaction.records)
@@ -38,6 +39,7 @@ def is_in_effect(folder: Path, transaction: Transaction) -> bool:
     if not transaction.is_evident:
         return False
     gone = [step.spare for step in (*transaction.placed, *transaction.renamed)]
+    gone += transaction.staged_folders.values()
     kept = [step.spare for step in transaction.taken if not step.is_moved]
     made = [path for path, _ in transaction.made_folders]
     return all(_exists(folder, path) for path in (*kept, *made)) and not any(_exists(folder, path) for path in gone)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import time
 import zlib
+from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
@@ -24,6 +26,7 @@ from meshwit.workspace.commits.transactions import (
     Placed,
     Taken,
     Transaction,
+    TransactionSteps,
     free_names,
 )
 from meshwit.workspace.commits.validation import Attempt, CurrentPath, FileAction
@@ -135,11 +138,26 @@ class TransactionPlan:
         elif action is FileAction.PUT and now.kind is not EntryKind.ABSENT:
             target = self._current[path].listed_as or path
             self._keep(target, is_replaced=now.kind is EntryKind.FILE, now=now)
-        self._spares[path] = self._name_spare(path, self._journal.name_staged_file())
+        self._spares[path] = self.transaction.locate_staged(path) or self._name_staged(path)
         self.staged.append(StagedFile(target, self._spares[path], change, now, action is FileAction.APPEND))
 
-    def stage(self, staged: StagedFile, store: BlobSource) -> None:
-        """Write one file under its spare name, and add the step that places or appends it. Raises OSError."""
+    def list_spares(self) -> list[bytes]:
+        """After `add`: the hidden names that `stage` creates."""
+        alone = [file.spare for file in self.staged if not self.transaction.find_staged_folder(file.path)]
+        return [*self.transaction.staged_folders.values(), *alone]
+
+    def stage(self, store: BlobSource) -> None:
+        """Write the new contents under their spare names, and add the steps that place them. Raises OSError."""
+        if self.transaction.staged_folders:
+            with _naming_errors(min(self.transaction.staged_folders)):
+                TransactionSteps(self._folder, self.transaction).stage_folders()
+        # Hard links come last, since they may refer to other staged files.
+        for file in sorted(self.staged, key=lambda staged: bool(staged.change.same_as)):
+            with _naming_errors(file.path):
+                self._stage_file(file, store)
+        self._check_spellings()
+
+    def _stage_file(self, staged: StagedFile, store: BlobSource) -> None:
         path, spare, change, now, is_append = staged
         file = self._folder / os.fsdecode(spare)
         checksum = None
@@ -173,16 +191,18 @@ class TransactionPlan:
                 sync_paths([file])
         # The disk may have rounded the time, and a reversal recognizes the file by what was really stored.
         status = file.lstat()
+        if self.transaction.find_staged_folder(path):
+            spare = self._name_staged(path)  # a reversal moves it out of its folder, which it then removes
         self.transaction.placed.append(Placed(path, spare, status.st_size, status.st_mtime_ns, checksum, is_rewritten))
 
-    def check_spellings(self) -> None:
-        """After `stage`: raise FileExistsError if two new files differ only in case, on a disk that ignores it.
+    def _check_spellings(self) -> None:
+        """Raise FileExistsError if two new files differ only in case, on a disk that ignores it.
 
         Placing them would show that too. But FUSE would then remember both names, and mislead the repeat in place.
         """
         seen: set[bytes] = set()
         for staged in self.staged:
-            if staged.path.lower() in seen:
+            if staged.path.lower() in seen and not self.transaction.find_staged_folder(staged.path):
                 spare = self._folder / os.fsdecode(staged.spare)
                 if os.path.lexists(spare.with_name(spare.name.upper())):
                     raise FileExistsError(errno.EEXIST, f"{display_path(staged.path)} exists")
@@ -219,6 +239,11 @@ class TransactionPlan:
         if path not in self._made and self._current_entry(path).kind is not EntryKind.FOLDER:
             self._made.add(path)
             self.transaction.made_folders.append((path, mode))
+            if os.path.dirname(path) not in self._made and self._current[path].entry.kind is EntryKind.ABSENT:
+                self.transaction.staged_folders[path] = self._name_staged(path)
+
+    def _name_staged(self, path: bytes) -> bytes:
+        return self._name_spare(path, self._journal.name_staged_file())
 
     def _name_spare(self, path: bytes, name: str) -> bytes:
         """A name in the nearest folder that stays, so that the file inherits its group and access list."""
@@ -236,6 +261,15 @@ class TransactionPlan:
         """What has this name once the steps so far have been taken."""
         current = self._current[path]
         return ABSENT_ENTRY if (current.listed_as or path) in self._vacated or path in self._vacated else current.entry
+
+
+@contextlib.contextmanager
+def _naming_errors(path: bytes) -> Iterator[None]:
+    """Put a file's own name into the message of an error, since the user has never seen its staged name."""
+    try:
+        yield
+    except OSError as reason:
+        raise OSError(reason.errno, f"{display_path(path)}: {reason.strerror or reason}") from None
 
 
 def _copy_content(content: BinaryIO, file: Path) -> int:

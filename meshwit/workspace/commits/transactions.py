@@ -5,6 +5,9 @@ New contents are staged under hidden names first. A transaction then has two pha
 1. **Taking**: every file that is replaced, deleted or moved gets a unique spare name.
 2. **Placing**: folders are removed and made, spare and staged files get their new names, and appends are written.
 
+A new folder is staged whole, and placed by one rename. Its subfolders and files have their own steps all the same,
+which serve only to reverse it. So `undo` can spare a file that was edited, and take back the others.
+
 Since the spare names are unique, the folder itself shows which steps of a phase have happened. So `unplace` and
 `untake` can follow an interruption at any point, including one of their own, given only the phase. They leave alone
 whatever has been edited since. Two phases also make swaps, and renames that change only case, work on every disk.
@@ -32,7 +35,7 @@ from meshwit.system.disks.file_sync import sync_paths
 from meshwit.system.disks.rewritten_files import replace_rewritten
 from meshwit.system.file_copies import ignore_refusal
 from meshwit.system.file_replacement import await_release, replace_when_released
-from meshwit.workspace.paths import display_path, fold_name, status_of
+from meshwit.workspace.paths import display_path, fold_name, parents, status_of
 
 INHERITED_MODE: Final = -1
 """Leaves the mode as the system has set it."""
@@ -105,6 +108,7 @@ class Transaction(msgspec.Struct, omit_defaults=True):
         records: files that record the task as done, with their earlier sizes; -1 if they did not exist.
         renamed: files that go straight to a free name, so that a kill never hides them. `spare` is the old name.
         tool_state: paths at which a step may fail to take effect, or to be reversed, without a warning.
+        staged_folders: the spare name of each new folder that is placed whole, with all new contents below it.
     """
 
     at_ns: int
@@ -118,6 +122,7 @@ class Transaction(msgspec.Struct, omit_defaults=True):
     folder_times: list[tuple[bytes, int]] = []
     renamed: list[Placed] = []
     tool_state: set[bytes] = set()
+    staged_folders: dict[bytes, bytes] = {}
 
     @property
     def only_adds(self) -> bool:
@@ -140,9 +145,19 @@ class Transaction(msgspec.Struct, omit_defaults=True):
         folders = [path for path, _ in self.removed_folders + self.made_folders]
         return [step.path for step in steps] + [step.spare for step in self.renamed] + folders
 
+    def find_staged_folder(self, path: bytes) -> bytes:
+        """Return that of the `staged_folders` which is a path or holds it; empty if there is none."""
+        above = (*parents(path), path) if self.staged_folders else ()
+        return next(filter(self.staged_folders.__contains__, above), b"")
+
+    def locate_staged(self, path: bytes) -> bytes:
+        """Return where a path is until its staged folder is placed; empty if it is in none."""
+        folder = self.find_staged_folder(path)
+        return folder and self.staged_folders[folder] + path[len(folder) :]
+
     def list_unsynced(self) -> list[bytes]:
         """Return the spare names of the new contents that were not synced when they were staged."""
-        placed = [step.spare for step in self.placed if step.checksum is not None]
+        placed = [self.locate_staged(step.path) or step.spare for step in self.placed if step.checksum is not None]
         return placed + [step.spare for step in self.appended]
 
     def list_staged(self) -> list[bytes]:
@@ -188,6 +203,12 @@ class TransactionSteps:
         """The messages for the user, one for each path of data that was left as it is."""
         return {path: note for path, note in self._notes.items() if path not in self._transaction.tool_state}
 
+    def stage_folders(self) -> None:
+        """Make the staged folders and their subfolders, which their files need."""
+        for path, mode in self._transaction.made_folders:
+            if spare := self._transaction.locate_staged(path):
+                self._make_folder(spare, mode)
+
     def take(self) -> None:
         """Perform the first phase, which gives a spare name to each file that is replaced, deleted or moved."""
         for step in self._transaction.taken:
@@ -206,10 +227,15 @@ class TransactionSteps:
                 self._file(path).rmdir()
             except OSError as reason:
                 self._notes[path] = f"the folder {display_path(path)} is kept: {reason.strerror}"
+        is_staged, moved = self._transaction.find_staged_folder, {step.spare for step in self._transaction.taken}
         for path, mode in self._transaction.made_folders:
-            self._file(path).mkdir()
-            self._set_attributes(path, mode | 0o700, 0)
+            if not is_staged(path):
+                self._make_folder(path, mode)
+        for path, spare in self._transaction.staged_folders.items():
+            _rename_folder(self._file(spare), self._file(path))
         for step in self._transaction.placed:
+            if is_staged(step.path) and step.spare not in moved:
+                continue
             file = self._file(step.path)
             if step.path not in self._linked and self._find(step.path):
                 raise FileExistsError(errno.EEXIST, f"{display_path(step.path)} exists")
@@ -232,7 +258,13 @@ class TransactionSteps:
 
     def unplace(self) -> None:
         """Reverse as much of the second phase as has happened."""
-        for change in self._transaction.attributes:
+        # If a folder is still staged, whatever has its name now belongs to someone else.
+        unplaced = {path for path, spare in self._transaction.staged_folders.items() if self._file(spare).exists()}
+
+        def is_reached(path: bytes) -> bool:
+            return self._transaction.find_staged_folder(path) not in unplaced
+
+        for change in (change for change in self._transaction.attributes if is_reached(change.path)):
             with self._record_obstacles(change.path):
                 self._reset_attributes(change)
         for addition in self._transaction.appended:
@@ -241,10 +273,10 @@ class TransactionSteps:
         for step in reversed(self._transaction.renamed):
             with self._record_obstacles(step.spare):
                 self._rename_back(step)
-        for step in reversed(self._transaction.placed):
+        for step in (step for step in reversed(self._transaction.placed) if is_reached(step.path)):
             with self._record_obstacles(step.path):
                 self._withdraw(step)
-        for path, _ in reversed(self._transaction.made_folders):
+        for path in (path for path, _ in reversed(self._transaction.made_folders) if is_reached(path)):
             with contextlib.suppress(OSError):
                 self._file(path).rmdir()
         for path, mode in reversed(self._transaction.removed_folders):
@@ -365,6 +397,10 @@ class TransactionSteps:
         cause = f"it was moved to {display_path(moved_to)}, and then changed or removed"
         self._notes[path] = f"{display_path(path)} is not restored: {cause}"
 
+    def _make_folder(self, path: bytes, mode: int) -> None:
+        self._file(path).mkdir()
+        self._set_attributes(path, mode | 0o700, 0)
+
     def _set_attributes(self, path: bytes, mode: int, modified_ns: int) -> None:
         file = self._file(path)
         with ignore_refusal():
@@ -417,6 +453,18 @@ def _rename(source: Path, target: Path) -> None:
         replace_when_released(source, target)
     else:
         rename_to_new(source, target)
+
+
+def _rename_folder(source: Path, target: Path) -> None:
+    """Give a folder a name that is free. Raises FileExistsError if it is not."""
+    if not os.path.lexists(target):  # POSIX would replace an empty folder
+        try:
+            await_release(lambda: source.rename(target), source)
+            return
+        except OSError as reason:
+            if reason.errno not in (errno.ENOTEMPTY, errno.ENOTDIR):
+                raise
+    raise FileExistsError(errno.EEXIST, f"{target.name} exists")
 
 
 def free_names(file: Path, label: str) -> Iterator[Path]:

@@ -8,7 +8,7 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -26,7 +26,7 @@ from meshwit.workspace.commits.validation import Attempt, Discard, DiscardReason
 from meshwit.workspace.entries import EntryKind
 from meshwit.workspace.file_view.caller_files import CallerFiles
 from meshwit.workspace.file_view.queries import CommitChanges, ViewFaultError
-from meshwit.workspace.observations import Observation, TaskObservations, ViewFaultKind
+from meshwit.workspace.observations import Observation, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import PathKinds, PathRoots
 from meshwit.workspace.paths import display_path, parents, status_of
 
@@ -55,17 +55,35 @@ class CallCommits:
         self._recorded = recorded
         self._root = recorded.stand_in.root if recorded and recorded.stand_in else b""
         self._roots = roots.move_below(self._root)
-        self._folder, self._log, self._lock = folder, AttemptLog(job), threading.Lock()
+        self._folder, self._log, self._lock = folder, AttemptLog(job), threading.RLock()
         self._destination = Destination(Path(os.fsdecode(folder)), store, job, title)
         self._destination.note_work_in_place()  # calls on the caller's device use the files themselves
 
-    def commit(self, query: CommitChanges, item: int, device: str, *, has_home: bool) -> None:
-        """Validate a call and apply its changes. Raises ViewFaultError if it does not count, and OSError.
+    def commit_all(
+        self, calls: Mapping[int, tuple[CommitChanges, int]], device: str, *, has_home: bool
+    ) -> dict[int, ViewFault]:
+        """Validate calls and apply their changes, each by itself. Return why any of them do not count, by their keys.
 
         Args:
+            calls: each with its item. If there are several, none has held a lock.
             has_home: the caller's device runs calls too. They work in place, so they are not validated against this
                 one, and only the locks that both take keep them apart.
         """
+        faults = {}
+        with contextlib.ExitStack() as stack:
+            if len(calls) > 1 and self._recorded is None:  # the lock of a change log comes before that of the folder
+                stack.enter_context(self._lock)
+                stack.enter_context(self._destination.grouped())
+            for key, (query, item) in calls.items():
+                try:
+                    self._commit(query, item, device, has_home=has_home)
+                except ViewFaultError as error:
+                    faults[key] = error.fault
+                except OSError as reason:
+                    faults[key] = ViewFault(ViewFaultKind.SERVING, f"could not be served ({reason!a})")
+        return faults
+
+    def _commit(self, query: CommitChanges, item: int, device: str, *, has_home: bool) -> None:
         query = _move_below(query, self._root) if self._root else query
         query.observations.folder = self._folder
         kinds = PathKinds(self._folder, self._roots, changed=query.changes)

@@ -74,6 +74,7 @@ class CallEnd(NamedTuple):
         import_folders: those of its module path that only imports have listed.
         began: by the monotonic clock, which all processes share.
         searched: the folders that Python code has listed other than to import.
+        position: its place in the `SlotBatch`.
     """
 
     has_raised: bool
@@ -83,6 +84,7 @@ class CallEnd(NamedTuple):
     import_folders: list[str]
     began: float
     searched: list[bytes]
+    position: int
 
 
 class CallReport(msgspec.Struct, omit_defaults=True):

@@ -8,7 +8,10 @@ unmounted, and to obey `pycall.worker.viewed_calls` or the template:
     ("list-read",)                                      -> ("read", the files that the call has read so far)
     ("report", an encoded CallReport)                   -> ("reported",)
     ("discard",)                                        -> ("discarded", the `_outline` of a fault or None)
-    ("finish", CallEnd as a tuple)                      -> ("finished", the `_outline` of a fault or None, CallStamps)
+    ("finish", CallEnd as a tuple)                      -> ("finished", the `_outline` of a fault or None, CallStamps,
+                                                            whether the call waits in the `CommitQueue`)
+    ("batch", the words of its calls by position)       -> ("noted",)
+    ("commit",)                                         -> ("committed", the `_outline` of each fault by position)
 """
 
 from __future__ import annotations
@@ -42,6 +45,9 @@ from meshwit.system.mounting.forked_launcher import DEVICE_ROOT
 from meshwit.system.mounting.launcher_client import LauncherLink, build_command
 from meshwit.workspace.ahead.folder_setup import RUN_ENDED
 from meshwit.workspace.entries import ContentPacker, Entries
+from meshwit.workspace.file_view.batches.commit_queue import CommitQueue, may_wait
+from meshwit.workspace.file_view.batches.slot_batch import SINGLE_AFTER_CONFLICT
+from meshwit.workspace.file_view.batches.task_words import Words
 from meshwit.workspace.file_view.call_protocol import (
     CHANNEL_VARIABLE,
     TEMPLATE,
@@ -101,6 +107,12 @@ class _CallServer:
         )
         software = SoftwareLink(self._describe_task(python.job), worker) if shape.shared_software else None
         source = self._source = _choose_source(python, self._link)
+        self._queue, self._single_calls = CommitQueue(self._link.ask), 0
+        self._remote = source if isinstance(source, RemoteFiles) else None
+        self._may_group = profile.takes_groups and not (python.is_training or python.live_paths)
+        self._is_in_batch = False
+        if self._remote is not None:
+            self._remote.commit_earlier = self._queue.commit
         self._stamps = ViewedStamps(source, profile.roots or NO_ROOTS) if python.traces_inputs else None
         self._servers: set[str] = set()
         publish = self._publish if python.is_training else None
@@ -152,10 +164,30 @@ class _CallServer:
             case ("discard",):
                 fault = self._discard()
                 return "discarded", fault and _outline(fault)
-        fault, stamps = self._finish(CallEnd(*message[1]))
-        if fault and self._servers:  # the process may keep a response for its next call
+            case ("batch", dict(words)):
+                self._begin_batch(words)
+                return ("noted",)
+            case ("commit",):
+                faults = self._queue.take_faults()
+                for discarded in faults.values():
+                    self._note_discard(discarded)
+                return "committed", {position: _outline(fault) for position, fault in faults.items()}
+        fault, stamps, is_queued = self._finish(CallEnd(*message[1]))
+        if fault:
+            self._note_discard(fault)
+        return "finished", fault and _outline(fault), stamps, is_queued
+
+    def _begin_batch(self, words: dict[int, Words]) -> None:
+        if self._remote is not None:
+            self._is_in_batch = bool(words) and self._may_group and self._single_calls <= 0
+            with self.view.pause_requests():
+                self._remote.begin_batch(words if self._is_in_batch else {})
+
+    def _note_discard(self, fault: ViewFault) -> None:
+        if fault.kind is ViewFaultKind.CHANGED:
+            self._single_calls = SINGLE_AFTER_CONFLICT
+        if self._servers:  # the process may keep a response for its next call
             self._raise_flag()
-        return "finished", fault and _outline(fault), stamps
 
     def _discard(self) -> ViewFault | None:
         """End what a template has done. Return the reason if its forks, which have other views, would miss anything."""
@@ -172,8 +204,10 @@ class _CallServer:
             with contextlib.suppress(OSError), open(path, "ab", 0) as file:  # only the caller's device has these
                 file.write(data)
 
-    def _finish(self, end: CallEnd) -> tuple[ViewFault | None, bytes]:
-        """End a call. Return the reason if it does not count, and its encoded `CallStamps` if it has any."""
+    def _finish(self, end: CallEnd) -> tuple[ViewFault | None, bytes, bool]:
+        """End a call. Return the reason if it does not count, any encoded `CallStamps`, and whether it is queued."""
+        began = min(end.began, (self._remote and self._remote.examined_at) or end.began)
+        self._single_calls -= 1
         if self.view.live:
             self.view.live.finish(has_succeeded=not (end.has_raised or end.is_abandoned), has_processes=True)
         # This precedes `finish`, which raises the flag again if the next call inherits open files.
@@ -186,9 +220,9 @@ class _CallServer:
         if self._calls <= REPORTED_CALLS:
             send_quietly(self._link, ReportReads(outcome.read_blocks))
         if observed.fault:
-            return observed.fault, b""
+            return observed.fault, b"", False
         if changes and end.is_abandoned:
-            return ViewFault(ViewFaultKind.SPECIAL, f"wrote {display_path(min(changes))}, and then failed"), b""
+            return ViewFault(ViewFaultKind.SPECIAL, f"wrote {display_path(min(changes))}, and then failed"), b"", False
         # The view can only infer why a folder was listed, whereas the worker process knows.
         for path in map(os.fsencode, end.import_folders):
             if (listing := observed.listings.get(path)) and listing.use is ListingUse.SEARCH:
@@ -208,13 +242,25 @@ class _CallServer:
             locked=locked,
             patched=outcome.patched,
             possible_lock=next(lock_names, b""),
-            seconds=0.0 if outcome.has_open_data else time.monotonic() - end.began,
+            seconds=0.0 if outcome.has_open_data else time.monotonic() - began,
         )
+        if self._remote is not None and self._is_in_batch:
+            with self.view.pause_requests():
+                self._remote.learn(end.position, observed, outcome.read_blocks)
+                self._remote.expect_changes(map(observed.lengthen, changes))
+                if may_wait(query) and not end.is_abandoned:
+                    self._queue.add(end.position, query)
+                    return None, stamps, True
+                return self._commit(query), stamps, False
+        return self._commit(query), stamps, False
+
+    def _commit(self, query: CommitChanges) -> ViewFault | None:
+        self._queue.commit()  # the calls of a process take effect in their order
         try:
             self._link.ask(query)
         except ViewFaultError as error:
-            return error.fault, stamps
-        return None, stamps
+            return error.fault
+        return None
 
     def _encode_stamps(self, outcome: TaskOutcome, end: CallEnd) -> bytes:
         if self._stamps is None:

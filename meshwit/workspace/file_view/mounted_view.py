@@ -370,6 +370,10 @@ class MountedView:
                 self._stack.callback(self._memory.close)
                 self._files.guards_memory = True
 
+    def pause_requests(self) -> contextlib.AbstractContextManager[object]:
+        """Keep the kernel's requests waiting during a block, which may then use the view's source."""
+        return self._lock
+
     def set_write_through(self, *, writes_through: bool) -> None:
         """Switch between two tasks whether changes go to `publish` at once, instead of staying private."""
         with self._lock:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 from typing import Final, TypeAlias
 
 import msgspec
@@ -65,6 +66,7 @@ class CallerProfile(msgspec.Struct, frozen=True):
         ports: those on which its device listened, for the time when it cannot be asked. None if they are unknown.
         roots: None if the caller is of a release that takes all paths for data.
         fetches_transient: its peer accepts the blobs of `transient_contents`, which earlier releases reject.
+        takes_groups: its peer answers `CommitGroup`, which earlier releases do not know.
     """
 
     device: str
@@ -79,10 +81,19 @@ class CallerProfile(msgspec.Struct, frozen=True):
     ports: frozenset[int] | None = None
     roots: PathRoots | None = None
     fetches_transient: bool = False
+    takes_groups: bool = False
 
 
 class DescribeCaller(msgspec.Struct, frozen=True, tag=0):
     """Asks for the `CallerProfile`."""
+
+
+class ExpectedUse(enum.IntEnum):
+    """How much of a file a task will probably need."""
+
+    STATUS = 0
+    START = 1
+    WHOLE = 2
 
 
 class ExaminePaths(msgspec.Struct, frozen=True, tag=1):
@@ -90,12 +101,16 @@ class ExaminePaths(msgspec.Struct, frozen=True, tag=1):
 
     Attributes:
         reserves_slot: if the answer has `is_home_idle`, the task is given back, and that slot is offered to no other.
+        expected: those of the `paths` that are the own files of the batch's tasks; see `path_forecast`.
+        wants_contents: the answer should bring the small ones of those that will be read.
     """
 
     paths: list[bytes]
     folder: bytes = b""
     entries_max: int = 0
     reserves_slot: bool = False
+    expected: dict[bytes, ExpectedUse] = {}
+    wants_contents: bool = False
 
 
 class ListNames(msgspec.Struct, frozen=True, tag=2):
@@ -181,6 +196,19 @@ class ReadInBulk(msgspec.Struct, frozen=True, tag=9):
     caller: str = ""
 
 
+class CommitGroup(msgspec.Struct, frozen=True, tag=10):
+    """Asks to commit calls of one batch, each by itself and in this order; see `commit_queue`.
+
+    Attributes:
+        positions: those of the calls in their batch.
+        items: their numbers in the step, which the view's own peer adds; None for a cancelled one.
+    """
+
+    calls: list[CommitChanges]
+    positions: list[int]
+    items: list[int | None] = []
+
+
 ViewQuery: TypeAlias = (
     DescribeCaller
     | ExaminePaths
@@ -192,6 +220,7 @@ ViewQuery: TypeAlias = (
     | NeedBlobs
     | CheckPort
     | ReadInBulk
+    | CommitGroup
 )
 
 
@@ -209,6 +238,7 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
         contents, referrals: the runs of a bulk read with their bytes, and the other runs by the device that holds them.
         is_compressed: each of the `contents` is a Zstandard frame.
         folders: further folders of software, all of whose entries are among the `statuses`.
+        faults: those of the calls of a `CommitGroup` that do not count, by their places in it.
     """
 
     fault: ViewFault | None = None
@@ -226,6 +256,7 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     is_compressed: bool = False
     referrals: dict[str, list[FileBlocks]] = {}
     folders: dict[bytes, FolderNames] = {}
+    faults: dict[int, ViewFault] = {}
 
 
 def describe_failure(detail: str) -> ViewAnswer:

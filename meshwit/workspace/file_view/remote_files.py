@@ -1,7 +1,8 @@
 """The caller's files as a view on another device gets them, through its own peer.
 
 A round trip can take longer than all else that a lookup costs. So each task begins with one query about the paths that
-tasks keep using, and a folder in which it looks up many names is fetched whole.
+tasks keep using, and a folder in which it looks up many names is fetched whole. Short tasks share that
+query with the rest of their batch; see `batches`.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
@@ -25,6 +26,9 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.file_view.availability import ViewAccess
+from meshwit.workspace.file_view.batches.path_forecast import PathForecast
+from meshwit.workspace.file_view.batches.slot_batch import HOLD_S
+from meshwit.workspace.file_view.batches.task_words import Words
 from meshwit.workspace.file_view.blocks.block_cache import BlockCache, name_version
 from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, count_blocks
 from meshwit.workspace.file_view.exports import ENTRIES_MAX
@@ -44,7 +48,7 @@ from meshwit.workspace.file_view.queries import (
 from meshwit.workspace.file_view.task_recall import StallMeter
 from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFaultKind
-from meshwit.workspace.paths import display_path, is_shared_library
+from meshwit.workspace.paths import display_path, is_shared_library, parents
 
 FIRST_ENTRIES_MAX: Final = 500
 """A folder with more entries is not fetched whole for a single lookup."""
@@ -130,6 +134,8 @@ class RemoteFiles:
         began: when that first needed a file, by the monotonic clock; 0 until then.
         stalls: measures how long that has waited for files.
         fetched_bytes: how much that has requested, beyond what the device had.
+        examined_at: when the oldest status that it can show was requested; 0 if it has none.
+        commit_earlier: is called before a task is shown a path that an earlier one of its batch has changed.
     """
 
     def __init__(self, device: str, link: PeerLink) -> None:
@@ -148,22 +154,46 @@ class RemoteFiles:
         self.began, self.stalls = 0.0, StallMeter()
         self.fetched_bytes = 0
         self._name_version = lru_cache(256)(name_version)
+        self.examined_at = 0.0
+        self.commit_earlier: Callable[[], None] = lambda: None
+        self._forecast, self._is_in_batch = PathForecast(), False
+        self._changed: set[bytes] = set()
+        self._changed_folders: set[bytes] = set()
 
     def begin_job(self) -> None:
         """Forget which paths tasks keep using, since those of another job would crowd out the new ones."""
         self._tried, self._used, self._used_earlier = set(), set(), set()
-        self._read_whole = set()
+        self._read_whole, self._forecast = set(), PathForecast()
+
+    def begin_batch(self, words: dict[int, Words]) -> None:
+        """Let the tasks with these words share statuses, until the next call. With no words, each gets its own."""
+        self._is_in_batch = bool(words)
+        self._forecast.begin_batch(words)
+        self._show_changes()
+
+    def learn(self, position: int, observed: TaskObservations, read: list[FileBlocks]) -> None:
+        """Note what the task at a position of the batch has used, after the view has finished it."""
+        self._used_earlier -= self._forecast.learn(position, observed, read)
+
+    def expect_changes(self, paths: Iterable[bytes]) -> None:
+        """Note the paths that a task has changed, and that `commit_earlier` will change on the caller's device."""
+        for path in paths:
+            self._changed.add(path)
+            self._changed_folders.add(os.path.dirname(path))
 
     def begin_task(self) -> None:
         """See `FileSource`. The first lookup asks about the expected paths too."""
         # A path that two tasks have used is probably shared, whereas the others were one task's own input.
         if self._used:
             self._expected = list(self._used & self._used_earlier if self._used_earlier else self._used)
-            self._used_earlier = self._used | (self._used_earlier if len(self._used_earlier) < _KNOWN_MAX else set())
-        self._used, self.began = set(), 0.0
+            if len(self._used_earlier) >= _KNOWN_MAX:
+                self._used_earlier = set()
+            self._used_earlier |= self._used
+        self._used, self.began, self._misses = set(), 0.0, Counter()
         self.stalls.begin_task()
         self.fetched_bytes = 0
-        self._clear()
+        if not self._is_in_batch:
+            self._clear()
 
     def forget_statuses(self) -> None:
         """See `FileSource`."""
@@ -171,19 +201,36 @@ class RemoteFiles:
         self._clear()
 
     def _clear(self) -> None:
-        self._statuses, self._complete, self._misses = {}, set(), Counter()
+        self._statuses, self._complete, self._misses, self.examined_at = {}, set(), Counter(), 0.0
+        self._forecast.renew()
         # The listings that were in use are kept, but the time 0 makes `names` check them first.
         self._names = {path: (names, 0.0) for path, (names, at) in self._names.items() if at}
+
+    def _show_changes(self) -> None:
+        self.commit_earlier()
+        self._changed, self._changed_folders = set(), set()
+        if self._statuses:
+            self.forget_statuses()
+
+    def _prepare_use(self, *, is_changed: bool) -> None:
+        """Drop the statuses from earlier tasks if this one must not be shown them."""
+        if not self.began:
+            self.began = time.monotonic()
+            if 0 < self.examined_at < self.began - HOLD_S:
+                self._clear()
+        if is_changed:
+            self._show_changes()
 
     def refresh(self, paths: Iterable[bytes]) -> None:
         """See `FileSource`."""
         paths = list(paths)
         for start in range(0, len(paths), ENTRIES_MAX):
+            self.examined_at = self.examined_at or time.monotonic()
             self._statuses |= self.link.ask(ExaminePaths(paths[start : start + ENTRIES_MAX])).statuses
 
     def status(self, path: bytes, *, is_fresh: bool = False) -> FileStatus | None:
         """See `FileSource`."""
-        self.began = self.began or time.monotonic()
+        self._prepare_use(is_changed=path in self._changed)
         if is_fresh:
             found = self.link.ask(ExaminePaths([path])).statuses[path]
         else:
@@ -206,8 +253,11 @@ class RemoteFiles:
             self._tried.add(folder)
         else:  # doubling keeps the failed tries in a large folder cheap
             limit = misses * ENTRIES_PER_MISS if misses >= 8 and misses.bit_count() == 1 else 0
-        expected, self._expected = self._expected[: ENTRIES_MAX - 1], []
-        answer = self._await(ExaminePaths([path, *expected], folder, limit))
+        own, shared, self._expected = self._forecast.take_expected(), self._expected, []
+        above = {parent for inner in set(map(os.path.dirname, own)) for parent in parents(inner + b"/")}
+        paths = [other for other in dict.fromkeys((path, *own, *above, *shared)) if other not in self._statuses]
+        self.examined_at = self.examined_at or time.monotonic()
+        answer = self._await(ExaminePaths(paths[:ENTRIES_MAX], folder, limit, expected=own))
         for found, status in answer.statuses.items():
             self._statuses.setdefault(found, status)
         if answer.is_complete:
@@ -218,6 +268,7 @@ class RemoteFiles:
 
     def names(self, path: bytes, *, is_fresh: bool = False) -> FolderNames:
         """See `FileSource`."""
+        self._prepare_use(is_changed=path in self._changed_folders or path in self._changed)
         known, at = self._names.get(path, (None, 0.0))
         if known and not at and isinstance(status := self._statuses.get(path), FileStatus):
             # An earlier task's listing holds if the folder had not changed when this task looked it up.

@@ -15,7 +15,7 @@ import asyncio
 import itertools
 import math
 from collections import deque
-from collections.abc import Callable, Container, Iterable, Set
+from collections.abc import Callable, Container, Iterable, Sequence, Set
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
@@ -208,6 +208,10 @@ class PoolSet:
         pools = self.shared, *(each.pool for each in self._dedicated.values())
         items = (each.item_of(pid) for each in pools if isinstance(each, WorkerPool))
         return next((each for each in items if each is not None), None)
+
+    def list_items(self, pid: int) -> Sequence[int]:
+        """As `WorkerPool.list_items`, for a dedicated process."""
+        return next(filter(None, (each.pool.list_items(pid) for each in self._dedicated.values())), ())
 
     def step_of(self, pid: int) -> int | None:
         """The step of a dedicated process that is running an item."""

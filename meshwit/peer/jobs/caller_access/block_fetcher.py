@@ -8,6 +8,7 @@ that block alone, and that answer carries the error for the task. Leaders of ear
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
@@ -18,9 +19,11 @@ import msgspec
 
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
+from meshwit.workspace.file_view.batches.path_forecast import list_expected_blocks
 from meshwit.workspace.file_view.blocks.block_cache import BlockCache, name_version
 from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES
 from meshwit.workspace.file_view.queries import (
+    ExaminePaths,
     FileBlocks,
     NeedBlocks,
     ReadBlocks,
@@ -50,7 +53,11 @@ _Transfer: TypeAlias = asyncio.Task[ViewAnswer]
 
 @dataclass(slots=True)
 class BlockDemand:
-    """What the views of one step need from one leader, which `ask` reaches."""
+    """What the views of one step need from one leader, which `ask` reaches.
+
+    Attributes:
+        lacks_own_files: the files of the latest batch were not cached, so those of the next come with their statuses.
+    """
 
     leader: PeerId
     ask: Callable[[ViewQuery], Awaitable[ViewAnswer]]
@@ -59,6 +66,7 @@ class BlockDemand:
     in_transit_max: int = AHEAD_BYTES_MIN
     has_bulk_reads: bool = False
     avoided: set[str] = field(default_factory=set)
+    lacks_own_files: bool = True
 
 
 def _count_bytes(runs: Sequence[FileBlocks]) -> int:
@@ -85,6 +93,18 @@ class BlockFetcher:
         """Prefetch blocks. The latest suggestion goes first, since it concerns what a task is doing now."""
         demand.queue.extendleft(self._split(demand, file) for file in reversed(files))
         self._prefetch(demand)
+
+    async def examine_ahead(self, demand: BlockDemand, query: ExaminePaths) -> ViewAnswer:
+        """Pass on a query with the expected files of a batch, and cache or prefetch what its tasks will read."""
+        answer = await demand.ask(msgspec.structs.replace(query, wants_contents=demand.lacks_own_files))
+        if files := list_expected_blocks(query, answer):
+            versions = (name_version(demand.leader, file.path, file.status) for file in files)
+            demand.lacks_own_files = not all(self._cache.has(version, 0) for version in versions)
+        with contextlib.suppress(OSError):  # a task that needs such a block asks again, and learns of the error
+            await self._store(demand, answer)
+        sent = {run.path for run, _ in answer.contents}
+        self.suggest(demand, [file for file in files if file.path not in sent])
+        return msgspec.structs.replace(answer, contents=[])
 
     async def provide(self, demand: BlockDemand, query: NeedBlocks) -> ViewAnswer:
         """Return once the awaited blocks are cached, or have failed."""

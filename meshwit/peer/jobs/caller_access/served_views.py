@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -41,6 +41,7 @@ from meshwit.workspace.ahead.call_changes import CallChanges
 from meshwit.workspace.ahead.stand_in import find_stand_in
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.file_view.availability import RECALL_VARIABLE, is_wanted
+from meshwit.workspace.file_view.batches.path_forecast import list_expected_blocks
 from meshwit.workspace.file_view.blocks.block_holders import CALLER, BlockHolders
 from meshwit.workspace.file_view.call_commits import CallCommits
 from meshwit.workspace.file_view.exports import ExportedFiles
@@ -50,6 +51,7 @@ from meshwit.workspace.file_view.queries import (
     CallerProfile,
     CheckPort,
     CommitChanges,
+    CommitGroup,
     DescribeCaller,
     ExaminePaths,
     FileBlocks,
@@ -116,10 +118,10 @@ class _ServedJob:
     def _caller(self) -> CallerProfile:
         caller = describe_caller(self._me, self.folder, self._variables, self.roots)
         if self.stand_in is None:
-            return msgspec.structs.replace(caller, fetches_transient=True)
+            return msgspec.structs.replace(caller, fetches_transient=True, takes_groups=True)
         # Tasks keep the submitter's account and paths. Blocks are cached by device, and now come from this one.
         sent = msgspec.msgpack.decode(self.stand_in.profile, type=CallerProfile)
-        return msgspec.structs.replace(sent, device=self._me, variables=caller.variables)
+        return msgspec.structs.replace(sent, device=self._me, variables=caller.variables, takes_groups=True)
 
     def note_caller(self, packed: bytes) -> None:
         self._advisor.note_caller(unpack_loaded_files(packed))
@@ -128,14 +130,18 @@ class _ServedJob:
         self, peer: PeerId, query: ReadInBulk, referrals: dict[str, list[FileBlocks]], *, is_remote: bool
     ) -> ViewAnswer:
         """Answer with the runs that `BlockHolders.assign` has left to the caller, and with the other referrals."""
-        contents = list(self._files.read_runs(referrals.pop(CALLER, ())))
+        runs = referrals.pop(CALLER, ())
+        answer = self._add_contents(ViewAnswer(referrals=referrals), runs, is_remote=is_remote)
+        return self._add_suggestions(peer, query, answer)
+
+    def _add_contents(self, answer: ViewAnswer, runs: Iterable[FileBlocks], *, is_remote: bool) -> ViewAnswer:
+        contents = list(self._files.read_runs(runs))
         if is_remote:  # on a local link, compressing takes longer than sending
             compressor = _zstandard.ZstdCompressor(level=1)
             contents = [(run, compressor.compress(data)) for run, data in contents]
-        answer = ViewAnswer(contents=contents, is_compressed=is_remote, referrals=referrals)
-        return self._add_suggestions(peer, query, answer)
+        return msgspec.structs.replace(answer, contents=contents, is_compressed=is_remote)
 
-    def answer(self, peer: PeerId, query: ViewQuery) -> ViewAnswer:
+    def answer(self, peer: PeerId, query: ViewQuery, *, is_remote: bool) -> ViewAnswer:
         if isinstance(query, ReportReads):
             self._advisor.note_task(query.files)
             return ViewAnswer()
@@ -149,6 +155,9 @@ class _ServedJob:
             answer = self._files.answer(query)
         else:
             raise ValueError(f"{type(query).__name__} is not for the leader")
+        if isinstance(query, ExaminePaths) and query.wants_contents:
+            small = (file for file in list_expected_blocks(query, answer) if len(file.blocks) == 1)
+            answer = self._add_contents(answer, small, is_remote=is_remote)
         return self._add_suggestions(peer, query, answer)
 
     def _add_suggestions(self, peer: PeerId, query: ViewQuery, answer: ViewAnswer) -> ViewAnswer:
@@ -187,12 +196,16 @@ class ServedViews:
                 return await self._commit_live(peer, request, job, served, query)
             if isinstance(query, CommitChanges):
                 return await self._commit(peer, request, job, served, query)
+            if isinstance(query, CommitGroup):
+                return await self._commit_group(peer, request, job, served, query)
+            if isinstance(query, ExaminePaths) and query.expected and isinstance(job.leader, StreamLeader):
+                job.leader.note_own_files()
             if isinstance(query, CheckPort) and served.stand_in is None:
                 return await self._check_port(request.step, query)
             if isinstance(query, ReadInBulk):
                 answer = await self._read_in_bulk(peer, served, query)
             else:
-                answer = await asyncio.to_thread(served.answer, peer, query)
+                answer = await asyncio.to_thread(served.answer, peer, query, is_remote=self._mesh.is_remote(peer))
         except ViewFaultError as error:
             return ViewAnswer(fault=error.fault)
         is_home_idle = served.may_recall and self._offer_slot(job, request.step, query)
@@ -284,21 +297,27 @@ class ServedViews:
     async def _commit(
         self, peer: PeerId, request: ViewRequest, job: RunningJob, served: _ServedJob, query: CommitChanges
     ) -> ViewAnswer:
+        answer = await self._commit_group(peer, request, job, served, CommitGroup([query], [0], [request.item]))
+        return ViewAnswer(fault=answer.faults.get(0))
+
+    async def _commit_group(
+        self, peer: PeerId, request: ViewRequest, job: RunningJob, served: _ServedJob, group: CommitGroup
+    ) -> ViewAnswer:
         if job.calling is None:
             raise ValueError("only Python calls commit their own changes")
-        item, stream = request.item, job.leader if isinstance(job.leader, StreamLeader) else None
+        stream = job.leader if isinstance(job.leader, StreamLeader) else None
         if stream is not None:
             has_home = stream.has_home
         else:
             has_home = served.stand_in is None and self._worker.host.find(self._me, request.step) is not None
-        if query.changes:
-            if stream is not None:
-                # The calls of this stream write files, and two copies of one would both try to commit.
-                stream.forbid_duplicates()
-            item = await self._receive_changes(peer, request, job, query)
-            # A failed call that the caller's device will repeat must leave no files.
-            if query.has_raised and not (stream.conclude(peer, item) if stream else peer == self._me or not has_home):
-                raise ViewFaultError(ViewFaultKind.SERVING, "wrote files, and then failed")
+        calls, faults = {}, {}
+        for place, (query, item) in enumerate(zip(group.calls, group.items, strict=True)):
+            try:
+                if query.changes:
+                    await self._admit_changes(peer, ViewRequest(request.step, 0, item), job, query, has_home=has_home)
+                calls[place] = query, item or 0
+            except ViewFaultError as error:
+                faults[place] = error.fault
         served.commits = served.commits or CallCommits(
             served.folder,
             served.roots,
@@ -308,5 +327,18 @@ class ServedViews:
             job.folder_setup and CallChanges(job.folder_setup, self._store),
         )
         device = worker.name if (worker := self._leader.workers.get(peer)) else ""
-        await asyncio.to_thread(served.commits.commit, query, item or 0, device, has_home=has_home)
-        return ViewAnswer()
+        faults |= await asyncio.to_thread(served.commits.commit_all, calls, device, has_home=has_home)
+        return ViewAnswer(faults=faults)
+
+    async def _admit_changes(
+        self, peer: PeerId, request: ViewRequest, job: RunningJob, query: CommitChanges, *, has_home: bool
+    ) -> None:
+        """Fetch the changes of a call. Raises ViewFaultError if they must not be applied."""
+        stream = job.leader if isinstance(job.leader, StreamLeader) else None
+        if stream is not None:
+            # The calls of this stream write files, and two copies of one would both try to commit.
+            stream.forbid_duplicates()
+        item = await self._receive_changes(peer, request, job, query)
+        # A failed call that the caller's device will repeat must leave no files.
+        if query.has_raised and not (stream.conclude(peer, item) if stream else peer == self._me or not has_home):
+            raise ViewFaultError(ViewFaultKind.SERVING, "wrote files, and then failed")

@@ -35,6 +35,8 @@ from meshwit.workspace.file_view.availability import ViewAccess
 from meshwit.workspace.file_view.blocks.block_cache import BlockCache
 from meshwit.workspace.file_view.queries import (
     CommitChanges,
+    CommitGroup,
+    ExaminePaths,
     NeedBlobs,
     NeedBlocks,
     ReadInBulk,
@@ -173,14 +175,22 @@ class ViewService:
             failure = await self._fetch(query.blobs, [step.leader])
             return describe_failure(f"lacks its input: {failure}") if failure else ViewAnswer()
         was_queued = step.demand.in_transit > 0
-        return msgspec.structs.replace(await self._request(step, query), was_queued=was_queued)
+        if isinstance(query, ExaminePaths) and query.expected:
+            answer = await self._blocks.examine_ahead(step.demand, query)
+        else:
+            answer = await self._request(step, query)
+        return msgspec.structs.replace(answer, was_queued=was_queued)
 
     async def _request(self, step: _Step, query: ViewQuery) -> ViewAnswer:
         numbers, item = step.numbers, None
-        if isinstance(query, CommitChanges):
-            # The leader accepts changes only for an item that this device holds. The pool knows which one is running.
-            item, number = self._worker.pools.item_of(query.process), self._worker.pools.step_of(query.process)
+        if isinstance(query, CommitChanges | CommitGroup):
+            # The leader accepts changes only for items that this device holds. The pool knows which ones those are.
+            pools, process = self._worker.pools, (query.calls[0] if isinstance(query, CommitGroup) else query).process
+            item, number = pools.item_of(process), pools.step_of(process)
             numbers = [known for known in numbers if known == number or not step.tenant]
+            if isinstance(query, CommitGroup):
+                items = dict(enumerate(pools.list_items(process)))
+                query = msgspec.structs.replace(query, items=list(map(items.get, query.positions)))
         hosted = next(filter(None, map(self._worker.host.hosted, reversed(numbers))), None)
         if hosted is None or hosted.leader != step.leader:
             return describe_failure("outlived its job")
@@ -217,7 +227,7 @@ class ViewService:
                 # Any answer counts as a sign of life, since on a slow link this query may be queued behind many blocks.
                 silent_s = self._loop.time() - max(asked_at, self._heard_at.get(peer, 0.0))
                 # A commit takes as long as its files, and may still be applied.
-                if silent_s > SILENCE_S and not isinstance(query, CommitChanges):
+                if silent_s > SILENCE_S and not isinstance(query, CommitChanges | CommitGroup):
                     return describe_failure(f"got no answer from the caller's device for {SILENCE_S:g} s")
         finally:
             del self._pending[key]

@@ -78,19 +78,20 @@ def grid_step(
     name = activities[0].name if activities else ""
     works = None if command.grouping else expected_works(estimates, name, command)
     item_bytes = estimates.item_bytes(command.items) + estimates.file_bytes(command)
+    settings, config = settings_of(command, defaults), SCHEDULING.for_items_of(item_bytes)
     step = StepRun(
         number,
         command.path,
         command.task,
         command.captured,
         command.items,
-        settings_of(command, defaults),
+        settings,
         activity=name,
         span=command.span,
         single=False,
         works=works,
         results=results,
-        config=SCHEDULING.for_items_of(item_bytes),
+        config=config.for_own_files() if settings.runs_programs else config,
         near=estimates.near(command.items),
     )
     step.paths = command.paths
