@@ -498,6 +498,7 @@ class PeerBlobs:
         self.put: Callable[[Buffer], Blob] = service.store.put
         self.view: Callable[[str], Buffer] = service.store.view
         self.stored = service.stored
+        self.offer_shortcut = service.offer_shortcut
         self.pin = service.pin
         self.unpin = service.unpin
         self.allow_eviction = service.allow_eviction

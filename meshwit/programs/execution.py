@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import time
 from collections.abc import Sequence
 from functools import lru_cache, partial
 from pathlib import Path
@@ -100,8 +101,10 @@ class _Execution:
         check_device(request, self._host, self._environment.get("PATH"))
         if not request.in_place:
             with _workspace.use(self._host.scratch, self._host.store) as workspace:
+                began = time.thread_time()
                 if not (why_in_place := self._lay_out(workspace)):
-                    return self._run_in_copy(workspace)
+                    reply = self._run_in_copy(workspace)
+                    return msgspec.structs.replace(reply, handling_s=time.thread_time() - began)
                 _workspace.discard()
         assert self._home is not None
         with contextlib.ExitStack() as stack:

@@ -158,6 +158,8 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         stalled_s: the part of `seconds` in which its view waited for files.
         moved_bytes: of the files that its view has fetched from the caller's device, or returns to it.
         system: its device's value of `os`.
+        answering_s: the part of `seconds` in which its view was computing answers for it.
+        handling_s: the CPU time that its device has taken for its files before and after those `seconds`.
     """
 
     exit_code: int = 0
@@ -187,6 +189,8 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     moved_bytes: int = 0
     parts: BundledParts = {}
     system: str = ""
+    answering_s: float = 0.0
+    handling_s: float = 0.0
 
     @property
     def status(self) -> int:

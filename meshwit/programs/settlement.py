@@ -6,6 +6,7 @@ import contextlib
 import os
 import re
 import stat
+import time
 from collections import ChainMap
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
@@ -52,7 +53,7 @@ from meshwit.workspace.observations import KnownUses, TaskObservations
 from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import display_path, join_inside, parents, status_of
 from meshwit.workspace.transient_contents import discard_transient, restore_parts
-from meshwit.workspace.wasted_work import WastedWork, find_remedy
+from meshwit.workspace.wasted_work import FileHandling, WastedWork, find_remedy
 
 if TYPE_CHECKING:
     from meshwit.programs.run_cache import job_cache
@@ -82,6 +83,7 @@ class Settlement:
 
     Attributes:
         waste: the repeats and cache misses so far.
+        handling: compares what the files of the runs have cost with their work.
         on_attempt: called with each attempt that has ended.
         policy: what has been learned about the job.
         has_runs_in_place: some runs use the folder itself, so their locks mean nothing to those in views.
@@ -98,6 +100,7 @@ class Settlement:
         self._reserved: set[bytes] = set()
         """Shared files that runs change in place, which no copy can be validated against."""
         self.waste, self._borrowed = WastedWork(), BorrowedRuns()
+        self.handling = FileHandling()
         self.on_attempt: Callable[[LoggedAttempt], object] = lambda _: None
         self._reported_edits: set[bytes] = set()
         self._unguarded: set[str] = set()
@@ -138,10 +141,14 @@ class Settlement:
             reply = RunReply().failed(str(reason))
         if self._folder.takes_transient:
             restore_parts(reply.changes, reply.parts)
+        began = time.thread_time()
         try:
             outcome = self._settle(run, reply, label, record, item)
         except OSError as reason:
             outcome = f"{NOT_APPLIED}: {reason.strerror or reason}{self._keep_held(run, reply, label, reason)}"
+        if not run.restored:
+            handling_s = reply.answering_s + reply.handling_s + time.thread_time() - began
+            self.handling.add(handling_s, work_s=reply.seconds - reply.answering_s - reply.stalled_s)
         if self._folder.takes_transient and not isinstance(outcome, SettledRun):
             discard_transient(reply.changes, self._folder.store)
         if isinstance(outcome, str):

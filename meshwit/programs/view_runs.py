@@ -205,6 +205,7 @@ class _KeptView:
         reply = RunReply(device=program.host.name, proof=program.proof)
         if view.live:
             view.live.route = _route_live_files(program, job, link)
+        answered_s = view.measure_answering()
         with view.keep_leftovers(program.request.job):
             try:
                 reply = program.run(view.private, Path(os.fsdecode(job.caller.folder)), end_at_fault, view.launcher)
@@ -219,7 +220,7 @@ class _KeptView:
             remote = self._source if isinstance(self._source, RemoteFiles) else None
             # `finish` resets both.
             stalled_s, fetched_bytes = (remote.stalls.stalled_s, remote.fetched_bytes) if remote else (0.0, 0)
-            inputs = view.take_trace()
+            inputs, answering_s, ended = view.take_trace(), view.measure_answering() - answered_s, time.thread_time()
             changes, observed, read_blocks, *_ = view.finish(_choose_packer(program, job.caller), has_processes=False)
         if view.software is not None:
             stalled_s += view.software.use.stalled_s
@@ -249,6 +250,8 @@ class _KeptView:
             observations=observed,
             inputs=inputs,
             stalled_s=stalled_s,
+            answering_s=max(0.0, answering_s),
+            handling_s=time.thread_time() - ended,
             moved_bytes=fetched_bytes + sum(map(content_size, filter(None, contents))) if remote else 0,
             signal=0 if faulted.is_set() else reply.signal,
             is_unguarded=job.caller.device != _HOME and not view.intercepts_calls,

@@ -10,6 +10,7 @@ import re
 import stat
 import unicodedata
 from collections.abc import Iterator
+from functools import lru_cache
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -34,9 +35,13 @@ def check_inside(path: bytes) -> None:
 
 def parents(path: bytes) -> Iterator[bytes]:
     """The folders above a path, outermost first, without the root."""
-    end = 0
-    while (end := path.find(b"/", end + 1)) > 0:
-        yield path[:end]
+    return iter(_list_down_to(path.rpartition(b"/")[0]))
+
+
+@lru_cache(1024)  # a commit asks about each of its files many times, and they share a few folders
+def _list_down_to(folder: bytes) -> tuple[bytes, ...]:
+    ends = (end for end, byte in enumerate(folder + b"/") if end and byte == ord("/"))
+    return tuple(folder[:end] for end in ends)
 
 
 def is_within(path: bytes, *folders: bytes) -> bool:
@@ -73,9 +78,10 @@ def listed_spelling(folder: Path, path: bytes) -> bytes:
         return b"/" + listed_spelling(Path("/"), path[1:])
     parts: list[str] = []
     for name in os.fsdecode(path).split("/"):
-        parent = folder.joinpath(*parts)
+        parent = os.path.join(folder, *parts)
         others = {name.swapcase(), unicodedata.normalize("NFC", name), unicodedata.normalize("NFD", name)} - {name}
-        if any(os.path.lexists(parent / other) for other in others) and name not in (listed := os.listdir(parent)):
+        has_others = any(os.path.lexists(os.path.join(parent, other)) for other in others)
+        if has_others and name not in (listed := os.listdir(parent)):
             name = next((other for other in listed if fold_name(other) == fold_name(name)), name)
         parts.append(name)
     return os.fsencode("/".join(parts))

@@ -1,4 +1,4 @@
-"""Explains the repeats and cache misses of a job: their causes, the files behind them, and what to type. Core."""
+"""Explains what a job has wasted on repeats, cache misses and files: the causes, and what to type. Core."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ from meshwit.workspace.path_kinds import STATE_VARIABLE
 
 COSTLY_SHARE: Final = 0.1
 """If repeats have taken more of a job's work, its summary says how to avoid them."""
+HANDLING_S_MIN: Final = 2.0
+"""If the files of a job have cost less, it would not be worth giving up `undo`."""
 CAUSES_SHOWN_MAX: Final = 3
 ITEMS_SHOWN_MAX: Final = 10
 _PATH: Final = "\0"
@@ -139,6 +141,27 @@ class WastedWork:
             for cause in self._rank(waste):
                 lines.append(f"{_name_items(cause)} {waste.value[len(cause.items) > 1]} {cause.describe()}")
         return lines + list(self.list_advice())
+
+
+class FileHandling:
+    """Adds up the seconds that meshwit has spent on the files of a job's runs, and those of the runs' own work."""
+
+    def __init__(self) -> None:
+        self._handling_s = self._work_s = 0.0
+
+    def add(self, handling_s: float, *, work_s: float) -> None:
+        """Note an attempt."""
+        self._handling_s += handling_s
+        self._work_s += max(0.0, work_s)
+
+    def advise(self) -> list[str]:
+        """Return a line for the end of the job, if the files have cost more than the work."""
+        if not self._handling_s > max(HANDLING_S_MIN, self._work_s):
+            return []
+        return [
+            f"handling the files took {self._handling_s:.1f} s, and the commands only {self._work_s:.1f} s; "
+            "--in-place avoids that, but gives up other devices, the detection of conflicts and `meshwit undo`"
+        ]
 
 
 def find_remedy(reason: DiscardReason | None, path: str) -> str:

@@ -45,6 +45,9 @@ class NoBlobs:
     def unpin(self, hash: str) -> None:
         raise AssertionError("simulated jobs have no blobs")
 
+    def offer_shortcut(self, fetch: object) -> None:
+        """Simulated devices have no file view, and so no transient blobs."""
+
     def allow_eviction(self) -> None:
         """Do nothing: there are no blobs to evict."""
 

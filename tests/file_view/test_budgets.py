@@ -20,6 +20,7 @@ from tests.mesh.devices import wait_for
 
 pytestmark = [pytest.mark.long, pytest.mark.main_path, pytest.mark.skipif(not shutil.which("strace"), reason="strace")]
 TASKS, SLOTS = 40, 2
+MANY, EXCHANGES_MAX = 1000, 300
 CALLS = "trace=execve,fsync,fdatasync,sync,sync_file_range"
 PROGRAM = """
 import meshwit, numpy, sys
@@ -110,3 +111,60 @@ def test_a_warm_call(desk):
     (shell.folder / "program.py").write_text(PROGRAM)
     line = f"program.py $(seq {TASKS})"
     check(measure(desk, shell, line), Costs(requests=22, queries=7.5, syncs=6, interpreters=0))
+
+
+SHOUTING_CALLS = """
+import meshwit
+from pathlib import Path
+def shout(note):
+    Path("out", note.name).write_text(note.read_text().upper())
+with meshwit.Executor(requires="not home") as executor:
+    list(executor.map(shout, sorted(Path("in").iterdir())))
+"""
+SHOUTING_SCRIPT = """
+Job:Shout() {
+    ProcessingOptions:away = ProcessingOptions(Requires: "not home");
+    Grid.ForEach(note in Files.Glob("in/*"), away) => Program.Run("tr a-z A-Z < {} > out/{/}", [note]);
+}
+"""
+SHOUTING_LINES = {
+    "runs": "meshwit each --requires 'not home' 'tr a-z A-Z < {} > out/{/}' ::: in/*",
+    "calls": f"{sys.executable} shout.py",
+    "script": "meshwit run shout.wit",
+}
+
+
+@pytest.mark.parametrize("kind", SHOUTING_LINES)
+def test_short_tasks_share_their_exchanges(desk, kind):
+    shell, (of_caller, of_worker) = desk.shell(f"many-{kind}"), map(DebugLog, desk.devices)
+    (shell.folder / "shout.py").write_text(SHOUTING_CALLS)
+    (shell.folder / "shout.wit").write_text(SHOUTING_SCRIPT)
+    renew = "rm -rf in out; mkdir in out; for n in $(seq {}); do echo note $n > in/$n.txt; done"
+    shell(f"{renew.format(TASKS)}; {SHOUTING_LINES[kind]}; {renew.format(MANY)}")
+    of_caller.clear()
+    of_worker.clear()
+    shell(SHOUTING_LINES[kind])
+    written = {file.name: file.read_text() for file in (shell.folder / "out").iterdir()}
+    assert written == {f"{number}.txt": f"NOTE {number}\n" for number in range(1, MANY + 1)}
+    exchanges = Counter(of_worker.find("query "))
+    if kind != "calls":  # the changes of a run are committed from its result
+        exchanges["results"] = len(of_caller.find("results of "))
+    print(exchanges)
+    assert min(exchanges.values()) > 0 and exchanges.total() <= EXCHANGES_MAX, exchanges
+
+
+@pytest.mark.parametrize("line", ["meshwit each --requires 'not home' 'cat {} > copy' ::: large", "python large.py"])
+def test_a_large_file_moves_in_large_pieces(desk, line):
+    megabytes, shell, logs = 64, desk.shell(f"large-{line[0]}"), list(map(DebugLog, desk.devices))
+    program = "import meshwit, shutil\nwith meshwit.Executor(requires='not home') as executor:\n"
+    (shell.folder / "large.py").write_text(program + "    executor.submit(shutil.copyfile, 'large', 'copy').result()")
+    line = line.replace("python", sys.executable)
+    shell(f"echo > large; {line}; head -c {megabytes}M /dev/urandom > large")
+    blocks = desk.devices[1].cache / "blocks"
+    cached = len(list(blocks.glob("*/*")))
+    for log in logs:
+        log.clear()
+    shell(f"{line}; cmp large copy")
+    assert 0 < len(logs[0].find("query ReadOutput")) <= megabytes
+    assert 0 < len(logs[1].find("query Read")) <= 1.5 * megabytes
+    assert len(list(blocks.glob("*/*"))) - cached <= 2 * megabytes

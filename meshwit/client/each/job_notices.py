@@ -107,6 +107,8 @@ class JobNotices:
         if waste := self._settlement.waste.summarize(is_confined=is_confined):
             lines += waste
             lines.append(f"for the runs and their reasons: meshwit explain {destination.job}")
+        if self._streams.has_home:  # otherwise no run may work in place
+            lines += self._settlement.handling.advise()
         if self._has_others and self._viewing:
             lines.append(f"used a file view: {list_some(sorted(self._viewing))}")
         for obstacle in dict.fromkeys(self._copying.values()) if self._has_others else ():

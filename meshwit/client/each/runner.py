@@ -15,8 +15,8 @@ A run is in `_open` from before its first attempt until its last one is settled,
 it is halted or interrupted, the job is therefore over when the input has ended and `_open` is empty.
 
 The condition `_room` guards changes to the state that the input thread and the caller's thread share, and wakes the
-input thread when a run ends. Files are prepared and applied outside it. Attempts are submitted inside it, after a check
-of `_is_stopping`, so that none is submitted once `run` has begun to close the streams.
+input thread when runs have ended. Files are prepared and applied outside it. Attempts are submitted inside it, after a
+check of `_is_stopping`, so that none is submitted once `run` has begun to close the streams.
 
 Runs that must be alone go one at a time (`_alone`). Other runs continue meanwhile, but a reply that could change the
 files of such a run waits in `_held` until that run is settled, which also shows whether the reply is still valid.
@@ -169,6 +169,7 @@ class Runner:
         self._room = threading.Condition()
         self._open: dict[int, _Try] = {}
         self._sizes: dict[int, int] = {}
+        self._open_bytes = 0
         self._free_slots: list[int] = []
         self._alone: _Try | None = None
         self._waiting_to_be_alone: deque[_Try] = deque()
@@ -224,6 +225,8 @@ class Runner:
                 self._settle_group(arrived, on_end)
             elif arrived:
                 self._receive(*arrived.popleft(), on_end)
+            with self._room:  # once for a group, so that the runs which replace it are submitted together
+                self._room.notify()
             if self._main.has_ended and self._open and not arrived and self._events.empty():
                 self._main.submit(None).result()  # the open runs are on other streams, and this raises why it has ended
             if time.monotonic() - renewed > RENEW_S:
@@ -259,7 +262,7 @@ class Runner:
         # The queue grows with each result, so that what the first runs reveal applies to most of the others.
         ahead = min(AHEAD_PER_SLOT * slots, self._halting.done), AHEAD_BYTES_MAX
         runs_max, bytes_max = AHEAD_BORROWING if self._streams.borrows else ahead
-        return count < 2 * slots or (count < runs_max and sum(self._sizes.values()) < bytes_max)
+        return count < 2 * slots or (count < runs_max and self._open_bytes < bytes_max)
 
     def _start(self, one: _Try) -> None:
         if one.course.place >= RunPlace.ALONE:
@@ -295,7 +298,9 @@ class Runner:
             with self._room:
                 if self._is_stopping:
                     return
-                self._sizes[one.order] = len(prepared.packed[0]) + sum(blob.size for blob in prepared.packed[1])
+                size = len(prepared.packed[0]) + sum(blob.size for blob in prepared.packed[1])
+                self._open_bytes += size - self._sizes.get(one.order, 0)
+                self._sizes[one.order] = size
                 stream = self._driver.choose_stream(prepared)
                 one = self._open[one.order] = one._replace(prepared=prepared, stream=stream)
                 future = stream.submit_many([prepared.packed], labels=[run.label])[0]
@@ -422,9 +427,8 @@ class Runner:
         with self._room:
             self._halting.count(reply.status, self._plan.total or 1)
             del self._open[one.order]
-            self._sizes.pop(one.order, None)
+            self._open_bytes -= self._sizes.pop(one.order, 0)
             heapq.heappush(self._free_slots, one.slot)
-            self._room.notify()
         if reply.failure:
             self._main.report_error(one.run.label, reply.failure)
             self._main.report(failed=self._halting.failed)

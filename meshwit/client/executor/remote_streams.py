@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import threading
+import time
 from collections.abc import Callable
 from typing import Final
 
@@ -41,6 +42,8 @@ NOTES_MAX: Final = 1000
 ITEMS_BYTES: Final = 4 * 1024 * 1024
 """Target size of one message, estimated from earlier items."""
 ITEMS_MAX: Final = 1024
+GATHER_STEP_S: Final = 0.002
+GATHER_STEPS_MAX: Final = 10
 _ROOM: Final = 64 * 1024
 
 
@@ -116,6 +119,7 @@ class RemoteStream(Stream):
         with contextlib.suppress(ClosedError):  # the reading thread reports that
             while True:
                 self._signal.wait()
+                self._gather()
                 self._signal.clear()
                 with self._lock:
                     self._woken = False  # nothing is taken while full, but a cancel must still wake it
@@ -135,6 +139,15 @@ class RemoteStream(Stream):
                 if is_over:
                     self._connection.send(encode(CloseStream()))
                     return
+
+    def _gather(self) -> None:
+        """Wait while items keep coming. Tasks with files that arrive one by one would get a batch each."""
+        count = 0
+        for _ in range(GATHER_STEPS_MAX if self.wanted and self._flying else 0):
+            if len(self._waiting) <= count:
+                return
+            count = len(self._waiting)
+            time.sleep(GATHER_STEP_S)
 
     def _has_room(self) -> bool:
         """Large items may exceed the byte limit until each slot has one running and one queued."""

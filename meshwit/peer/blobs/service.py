@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final, TypeVar, assert_never
 
+from meshwit.blob import is_transient
 from meshwit.files.blob_store import BlobStore
 from meshwit.model.ids import PeerId
 from meshwit.peer.blobs.effects import (
@@ -97,6 +98,7 @@ class BlobService:
         self._tasks: set[asyncio.Task[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._closed = False
+        self._shortcut: Callable[[PeerId, str, int], Awaitable[bool]] | None = None
 
     # --- fetching --------------------------------------------------------------------------------------------------
 
@@ -140,6 +142,10 @@ class BlobService:
             self._perform(self._core.add_sources(bytes.fromhex(hash), sources, self._loop.time()))
             self._seek(sources)
 
+    def offer_shortcut(self, fetch: Callable[[PeerId, str, int], Awaitable[bool]]) -> None:
+        """Try a function first for transient blobs. It takes a source, a name and a size, and returns if it worked."""
+        self._shortcut = fetch
+
     def stored(self) -> None:
         """Note a new file in the store, which may exceed its limit now."""
         self.store.has_grown = True
@@ -164,7 +170,7 @@ class BlobService:
             if path is not None:
                 return path
             async with self._slots:
-                path = await self._adopt(hash, size)
+                path = await self._adopt(hash, size) or await self._take_shortcut(hash, size)
                 if path is not None:
                     self.stored()
                     return path
@@ -198,6 +204,13 @@ class BlobService:
                 path = await self._run_in_pool(self.store.adopt, folder, hash, size)
                 if path is not None:
                     return path
+        return None
+
+    async def _take_shortcut(self, hash: str, size: int) -> Path | None:
+        """The file of a transient blob that its source has sent whole; None if it must come in chunks."""
+        source = next(iter(self._sources[hash]), None)
+        if source and self._shortcut and is_transient(hash) and await self._shortcut(source, hash, size):
+            return BlobStore.place_in(self.store.folder, hash)
         return None
 
     def _seek(self, sources: Sequence[PeerId]) -> None:

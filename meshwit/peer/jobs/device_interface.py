@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -36,6 +36,9 @@ class JobBlobs(Protocol):
 
     async def fetch(self, blobs: Sequence[BlobRef], holders: Sequence[PeerId]) -> str:
         """Fetch blobs from their holders; returns the error, or an empty string."""
+
+    def offer_shortcut(self, fetch: Callable[[PeerId, str, int], Awaitable[bool]]) -> None:
+        """See `BlobService.offer_shortcut`."""
 
     def put(self, data: Buffer) -> Blob:
         """Stores these bytes. Raises OSError."""

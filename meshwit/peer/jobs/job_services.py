@@ -146,6 +146,7 @@ class JobServices:
         self.worker_service.capabilities = device.capabilities or {}
         if FILE_VIEW in self.worker_service.capabilities:
             self.router.on_view_message = lambda *message: self._view_service().received(*message)
+            blobs.offer_shortcut(lambda *blob: self._view_service().fetch_output(*blob))
         self._environments: environment_service.EnvironmentService | None = None
         self.worker_service.environments.source = self._environment_service if device.environments_bytes else None
         self.router.on_package_message = lambda *message: self._environment_service().received(*message)

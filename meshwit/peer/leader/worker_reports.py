@@ -10,6 +10,7 @@ from typing import Any, Final, Protocol, TypeAlias, assert_never
 from meshwit import events
 from meshwit.codec import Buffer, Codec
 from meshwit.events import Lane
+from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
@@ -166,6 +167,8 @@ class WorkerReports:
         job = self._steps.get(report.step)
         if job is None or not report.items.sane:
             return
+        if IS_DEBUGGING:
+            log_debug("results of %d items", len(report.items.numbers))
         received = WorkerReport(peer, report, buffers)
         if isinstance(job.leader, LeaderProxy):
             job.leader.request("take_report", received, faults, report=received)

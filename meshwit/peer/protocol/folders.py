@@ -23,11 +23,16 @@ class FolderResponse(msgspec.Struct, frozen=True, array_like=True, tag=91):
 
 
 class ViewRequest(msgspec.Struct, frozen=True, array_like=True, tag=92):
-    """A view's query, with the fields of `FolderRequest`."""
+    """A view's query, with the fields of `FolderRequest`.
+
+    Attributes:
+        takes_buffers: the answer may have further buffers; see `queries.detach_contents`.
+    """
 
     step: int
     serial: int
     item: int | None
+    takes_buffers: bool = False
 
 
 class ViewResponse(msgspec.Struct, frozen=True, array_like=True, tag=93):

@@ -8,8 +8,8 @@ import msgspec
 
 BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
 """Approximate size of a batch; a larger one would make a worker wait for its first item."""
-FILE_BATCH_S: Final = 0.75
-"""The `batch_s` for tasks with files of their own, whose batches each cost the caller's device milliseconds."""
+FILE_BATCH_S, FILE_BATCH_MIN_S = 0.75, 0.1
+"""The `batch_s` and `batch_min_s` for tasks with their own files, of which a batch costs the caller a millisecond."""
 LOST_S: Final = 30.0
 """Silence after which items with side effects run elsewhere, if the peer has not been declared dead before."""
 PATIENCE_MAX_S: Final = 10.0
@@ -73,7 +73,7 @@ class SchedulerConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     def for_own_files(self) -> SchedulerConfig:
         """Adjust these settings for tasks that each use files of the caller."""
-        return msgspec.structs.replace(self, batch_s=FILE_BATCH_S)
+        return msgspec.structs.replace(self, batch_s=FILE_BATCH_S, batch_min_s=FILE_BATCH_MIN_S)
 
     def for_items_of(self, size: float) -> SchedulerConfig:
         """Adjust these settings for items of `size` bytes."""

@@ -387,9 +387,9 @@ class FolderJournal:
                 additions.append(record)
         return additions
 
-    def _list_touched(self, records: Iterable[JournalRecord]) -> list[Path]:
+    def _list_touched(self, records: Iterable[JournalRecord]) -> list[bytes]:
         names = dict.fromkeys(name for record in records for name in record.transaction.list_touched())
-        return [self.folder / os.fsdecode(name) for name in names]
+        return [os.path.join(self.header.folder, name) for name in names]
 
     # --- recovery ----------------------------------------------------------------------------------------------------
 

@@ -24,6 +24,7 @@ import stat
 import zlib
 from collections import Counter
 from collections.abc import Iterator
+from functools import cached_property
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -147,8 +148,9 @@ class Transaction(msgspec.Struct, omit_defaults=True):
 
     def find_staged_folder(self, path: bytes) -> bytes:
         """Return that of the `staged_folders` which is a path or holds it; empty if there is none."""
-        above = (*parents(path), path) if self.staged_folders else ()
-        return next(filter(self.staged_folders.__contains__, above), b"")
+        if path in self.staged_folders:
+            return path
+        return next(filter(self.staged_folders.__contains__, parents(path)), b"") if self.staged_folders else b""
 
     def locate_staged(self, path: bytes) -> bytes:
         """Return where a path is until its staged folder is placed; empty if it is in none."""
@@ -195,8 +197,11 @@ class TransactionSteps:
         self._folder, self._transaction = folder, transaction
         self._linked: set[bytes] = set()
         self._kept = {step.path: step.spare for step in transaction.taken if not step.is_moved}
-        paths = {step.path for step in transaction.taken} | {step.path for step in transaction.placed}
-        self._spellings = Counter(fold_name(os.fsdecode(path)) for path in paths)
+
+    @cached_property
+    def _spellings(self) -> Counter[str]:
+        paths = {step.path for step in self._transaction.taken} | {step.path for step in self._transaction.placed}
+        return Counter(fold_name(os.fsdecode(path)) for path in paths)
 
     @property
     def notes(self) -> dict[bytes, str]:

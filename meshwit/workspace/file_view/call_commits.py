@@ -29,6 +29,7 @@ from meshwit.workspace.file_view.queries import CommitChanges, ViewFaultError
 from meshwit.workspace.observations import Observation, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import PathKinds, PathRoots
 from meshwit.workspace.paths import display_path, parents, status_of
+from meshwit.workspace.transient_contents import discard_transient, restore_parts
 
 LOCK_S: Final = 10.0
 """A call whose locks stay taken for this long is repeated on the caller's device."""
@@ -52,7 +53,7 @@ class CallCommits:
         title: str,
         recorded: CallChanges | None = None,
     ) -> None:
-        self._recorded = recorded
+        self._recorded, self._store = recorded, store
         self._root = recorded.stand_in.root if recorded and recorded.stand_in else b""
         self._roots = roots.move_below(self._root)
         self._folder, self._log, self._lock = folder, AttemptLog(job), threading.RLock()
@@ -81,9 +82,12 @@ class CallCommits:
                     faults[key] = error.fault
                 except OSError as reason:
                     faults[key] = ViewFault(ViewFaultKind.SERVING, f"could not be served ({reason!a})")
+                if key in faults:
+                    discard_transient(query.changes, self._store)
         return faults
 
     def _commit(self, query: CommitChanges, item: int, device: str, *, has_home: bool) -> None:
+        restore_parts(query.changes, query.parts)
         query = _move_below(query, self._root) if self._root else query
         query.observations.folder = self._folder
         kinds = PathKinds(self._folder, self._roots, changed=query.changes)

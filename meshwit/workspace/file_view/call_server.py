@@ -70,6 +70,7 @@ from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import ListingUse, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import NO_ROOTS
 from meshwit.workspace.paths import display_path, is_bytecode
+from meshwit.workspace.transient_contents import TransientPacker, discard_transient, list_parts
 
 _blob_store = lazy_module("meshwit.files.blob_store")
 
@@ -212,7 +213,10 @@ class _CallServer:
             self.view.live.finish(has_succeeded=not (end.has_raised or end.is_abandoned), has_processes=True)
         # This precedes `finish`, which raises the flag again if the next call inherits open files.
         self._flag[0] = 0
-        outcome = self.view.finish(ContentPacker(self._store), has_processes=True)
+        # The changes of a named map may be logged for delivery, which needs lasting blobs.
+        is_transient = self._may_group and not self._python.traces_inputs
+        packer = (TransientPacker if is_transient else ContentPacker)(self._store)
+        outcome = self.view.finish(packer, has_processes=True)
         changes, observed = outcome.changes, outcome.observations
         self._calls += 1
         if isinstance(self._source, TracedFiles):
@@ -243,6 +247,7 @@ class _CallServer:
             patched=outcome.patched,
             possible_lock=next(lock_names, b""),
             seconds=0.0 if outcome.has_open_data else time.monotonic() - began,
+            parts=list_parts(changes),
         )
         if self._remote is not None and self._is_in_batch:
             with self.view.pause_requests():
@@ -260,6 +265,8 @@ class _CallServer:
             self._link.ask(query)
         except ViewFaultError as error:
             return error.fault
+        finally:
+            discard_transient(query.changes, self._store)
         return None
 
     def _encode_stamps(self, outcome: TaskOutcome, end: CallEnd) -> bytes:

@@ -13,7 +13,6 @@ import shlex
 import stat
 import sys
 from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -39,7 +38,7 @@ from meshwit.workspace.file_view.queries import (
 )
 from meshwit.workspace.folder_listing import KEPT_FOLDER, Audience, FolderListing
 from meshwit.workspace.observations import FileStatus, ViewFaultKind
-from meshwit.workspace.paths import display_path, is_within
+from meshwit.workspace.paths import display_path, is_within, parents
 
 BLOCKS_MAX: Final = 32
 """One answer holds about this many blocks at most."""
@@ -48,6 +47,7 @@ ENTRIES_MAX: Final = 50_000
 ADDED_ENTRIES_MAX: Final = 10_000
 """Statuses that were not asked for. A single folder may take a tenth of them."""
 NAMES_BYTES_MAX: Final = 64 * 10**6
+_BELOW_KERNEL: Final = tuple(folder + b"/" for folder in KERNEL_FOLDERS)
 _OF_SYSTEM: Final = ("/etc/shadow", "/etc/gshadow", "/etc/ssh", "/etc/ssl/private", "/etc/krb5.keytab", "/run/secrets")
 
 
@@ -78,10 +78,13 @@ class ExportedFiles:
 
     def read_runs(self, runs: Iterable[FileBlocks]) -> Iterator[tuple[FileBlocks, bytes]]:
         """Yield those runs that can be read. A task that needs another one asks again, and learns why."""
-        room = BLOCKS_MAX * BLOCK_BYTES
+        room, real = BLOCKS_MAX * BLOCK_BYTES, _RealFolders()
         for run in runs:
-            with contextlib.suppress(ViewFaultError):
-                if room > 0 and (data := self.answer(ReadBlocks(run)).data):
+            # Reading follows no link at the end of a path, so only its folder needs the check.
+            if room <= 0 or not real.holds(run.path) or self.is_private(run.path):
+                continue
+            with contextlib.suppress(ViewFaultError, OSError):
+                if data := self._read_checked(run):
                     room -= len(data)
                     yield run, data
 
@@ -118,14 +121,13 @@ class ExportedFiles:
         return status if isinstance(status, FileStatus) and is_file and not self.is_private(path) else None
 
     def _examine(self, query: ExaminePaths) -> ViewAnswer:
-        # Privacy is decided by path, so no path may lead through a link. Most paths of a query share a few folders.
-        is_real = lru_cache(None)(_is_real)
+        real = _RealFolders()
         statuses = {
-            path: self._status(path) if is_real(os.path.dirname(path)) and not _has_dots(path) else None
+            path: self._status(path) if path == b"/" or real.holds(path) else None
             for path in sorted(query.paths[:ENTRIES_MAX])  # folders first; see `read_current_status`
         }
         limit = min(query.entries_max, ENTRIES_MAX)
-        if not (limit > 0 and is_real(query.folder)) or self.is_private(query.folder, is_folder=True):
+        if not (limit > 0 and _is_real(query.folder)) or self.is_private(query.folder, is_folder=True):
             return ViewAnswer(statuses=statuses)
         try:
             with os.scandir(query.folder) as found:
@@ -145,10 +147,7 @@ class ExportedFiles:
         return ViewAnswer(statuses=listed, is_complete=not (other and os.path.lexists(other)))
 
     def _status(self, path: bytes) -> FileStatus | int | None:
-        if (
-            path.startswith(tuple(folder + b"/" for folder in KERNEL_FOLDERS))
-            and os.path.dirname(path) != SHARED_MEMORY
-        ):
+        if path.startswith(_BELOW_KERNEL) and os.path.dirname(path) != SHARED_MEMORY:
             return None
         try:
             status = self._files.status(path)
@@ -169,6 +168,9 @@ class ExportedFiles:
 
     def _read(self, file: FileBlocks) -> bytes:
         self._check(file.path, is_folder=False)
+        return self._read_checked(file)
+
+    def _read_checked(self, file: FileBlocks) -> bytes:
         size = min(len(file.blocks), BLOCKS_MAX) * BLOCK_BYTES
         return self._files.read(file.path, file.status, file.blocks[0] * BLOCK_BYTES, size)
 
@@ -183,12 +185,26 @@ class ExportedFiles:
             raise ViewFaultError(ViewFaultKind.PRIVATE, detail, path)
 
 
+class _RealFolders:
+    """Privacy is decided by path, so no path may lead through a link. Most paths of a query share a few folders."""
+
+    def __init__(self) -> None:
+        self._known = {b"": True}
+
+    def holds(self, path: bytes) -> bool:
+        """Whether a path is absolute, and names an entry of a folder without a detour."""
+        folder, slash, name = path.rpartition(b"/")
+        if not slash or name in (b"", b".", b".."):
+            return False
+        if folder not in self._known:
+            for above in parents(path):  # outermost first, so that this never goes deeper than one level
+                if above not in self._known:
+                    self._known[above] = self.holds(above) and not os.path.islink(above)
+        return self._known.get(folder, False)
+
+
 def _is_real(path: bytes) -> bool:
     return path.startswith(b"/") and os.path.realpath(path) == path
-
-
-def _has_dots(path: bytes) -> bool:
-    return os.path.basename(path) in (b".", b"..") or (path.endswith(b"/") and path != b"/")
 
 
 def _respell(path: bytes) -> bytes:

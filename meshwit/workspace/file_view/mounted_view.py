@@ -268,6 +268,7 @@ class MountedView:
         return node.target if (node := self._layer.find_known(path)) else self._read_callers_link(path)
 
     def _serve(self, device: int) -> None:
+        self._server_clock = time.pthread_getcpuclockid(threading.get_ident())
         try:
             self._connection.serve()
         finally:  # whatever has ended it, no process may keep waiting
@@ -277,6 +278,12 @@ class MountedView:
     def is_served(self) -> bool:
         """False once the mount is gone."""
         return self._server.is_alive()
+
+    def measure_answering(self) -> float:
+        """Return the CPU seconds that the answers to the kernel have taken so far; 0 once the mount is gone."""
+        with contextlib.suppress(OSError):
+            return time.clock_gettime(self._server_clock)
+        return 0.0
 
     def await_unmount(self) -> None:
         """Block until the last process has left the view."""

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import enum
-from typing import Final, TypeAlias
+from collections.abc import Sequence
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import PathRoots
+from meshwit.workspace.transient_contents import BundledParts
 
 PRIVATE_LINK: Final = -1
 """Stands in `ViewAnswer.statuses` in place of an errno, for a path whose status is withheld."""
+_DETACHED_BYTES_MIN: Final = 256 * 1024
 
 
 class ViewFaultError(Exception):
@@ -66,7 +69,7 @@ class CallerProfile(msgspec.Struct, frozen=True):
         ports: those on which its device listened, for the time when it cannot be asked. None if they are unknown.
         roots: None if the caller is of a release that takes all paths for data.
         fetches_transient: its peer accepts the blobs of `transient_contents`, which earlier releases reject.
-        takes_groups: its peer answers `CommitGroup`, which earlier releases do not know.
+        takes_groups: its peer answers `CommitGroup`, and accepts transient blobs from calls too.
     """
 
     device: str
@@ -152,6 +155,7 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
         possible_lock: a name that it has made and removed again, if any.
         seconds: how long ago the call began; 0 if it may have read older versions than it would have found then.
         append_id: see `LiveCommits.commit`.
+        parts: those of its files that share transient blobs.
     """
 
     changes: Entries
@@ -164,6 +168,7 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
     possible_lock: bytes = b""
     seconds: float = 0.0
     append_id: bytes = b""
+    parts: BundledParts = {}
 
 
 class NeedBlobs(msgspec.Struct, frozen=True, tag=7):
@@ -209,6 +214,14 @@ class CommitGroup(msgspec.Struct, frozen=True, tag=10):
     items: list[int | None] = []
 
 
+class ReadOutput(msgspec.Struct, frozen=True, tag=11):
+    """Asks the device of a task for a piece of a transient blob. This one goes from the leader to the worker."""
+
+    hash: str
+    offset: int
+    size: int
+
+
 ViewQuery: TypeAlias = (
     DescribeCaller
     | ExaminePaths
@@ -221,6 +234,7 @@ ViewQuery: TypeAlias = (
     | CheckPort
     | ReadInBulk
     | CommitGroup
+    | ReadOutput
 )
 
 
@@ -257,6 +271,24 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     referrals: dict[str, list[FileBlocks]] = {}
     folders: dict[bytes, FolderNames] = {}
     faults: dict[int, ViewFault] = {}
+
+
+def detach_contents(answer: ViewAnswer) -> tuple[ViewAnswer, list[bytes]]:
+    """Return an answer without its large contents, and those. As buffers of a message, they are never copied."""
+    if len(answer.data) >= _DETACHED_BYTES_MIN:
+        return msgspec.structs.replace(answer, data=b""), [answer.data]
+    if not (large := [data for _, data in answer.contents if len(data) >= _DETACHED_BYTES_MIN]):
+        return answer, []
+    contents = [(run, data if len(data) < _DETACHED_BYTES_MIN else b"") for run, data in answer.contents]
+    return msgspec.structs.replace(answer, contents=contents), large
+
+
+def attach_contents(answer: ViewAnswer, large: Sequence[Any]) -> ViewAnswer:
+    """Reverse `detach_contents`. The buffers stand in for `bytes`, and are only measured, sliced and written."""
+    if not (large and answer.contents):
+        return msgspec.structs.replace(answer, data=large[0]) if large else answer
+    rest = iter(large)
+    return msgspec.structs.replace(answer, contents=[(run, data or next(rest, b"")) for run, data in answer.contents])
 
 
 def describe_failure(detail: str) -> ViewAnswer:

@@ -30,7 +30,7 @@ from meshwit.workspace.file_view.batches.path_forecast import PathForecast
 from meshwit.workspace.file_view.batches.slot_batch import HOLD_S
 from meshwit.workspace.file_view.batches.task_words import Words
 from meshwit.workspace.file_view.blocks.block_cache import BlockCache, name_version
-from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, count_blocks
+from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, PIECE_BLOCKS, count_blocks
 from meshwit.workspace.file_view.exports import ENTRIES_MAX
 from meshwit.workspace.file_view.queries import (
     PRIVATE_LINK,
@@ -321,7 +321,8 @@ class RemoteFiles:
             elif kind in self._read_whole:
                 self._read_whole.remove(kind)
                 lead = AHEAD_BLOCKS_MAX
-        wanted = min(end, stop + lead) if requested - stop <= lead // 2 else requested
+        reach = stop + lead + (-(stop + lead) % PIECE_BLOCKS if lead >= PIECE_BLOCKS else 0)
+        wanted = min(end, reach) if requested - stop <= lead // 2 else requested
         self._streams[version] = start, stop, max(requested, wanted)
         if len(self._streams) > _STREAMS_MAX:
             del self._streams[next(iter(self._streams))]

@@ -21,7 +21,7 @@ from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.workspace.file_view.batches.path_forecast import list_expected_blocks
 from meshwit.workspace.file_view.blocks.block_cache import BlockCache, name_version
-from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES
+from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, PIECE_BLOCKS
 from meshwit.workspace.file_view.queries import (
     ExaminePaths,
     FileBlocks,
@@ -36,11 +36,10 @@ from meshwit.workspace.observations import ViewFaultKind
 
 _zstandard = lazy_module("zstandard")
 
-RUN_BLOCKS_MAX: Final = 8
 BULK_READS_IN_TRANSIT: Final = 3
 """One is read, one is sent and one is stored. More would be smaller, and each query costs the leader time."""
 BULK_FILES_MAX: Final = 100
-AHEAD_BYTES_MIN, AHEAD_BYTES_MAX = 2 << 20, 9 << 20
+AHEAD_BYTES_MIN, AHEAD_BYTES_MAX = 2 << 20, 12 << 20
 """The limit on prefetched bytes in transit for one step varies between these."""
 QUEUEING_S: Final = 0.15
 """The limit grows while bulk reads arrive sooner than this. A block that a task waits for queues behind them."""
@@ -126,7 +125,7 @@ class BlockFetcher:
         def read() -> Iterator[tuple[FileBlocks, bytes]]:
             for run in query.runs[:BULK_FILES_MAX]:
                 version = name_version(query.caller, run.path, run.status)
-                blocks = [self._cache.read(version, block) for block in run.blocks[:RUN_BLOCKS_MAX]]
+                blocks = [self._cache.read(version, block) for block in run.blocks[:PIECE_BLOCKS]]
                 if all(blocks):
                     yield run, b"".join(filter(None, blocks))
 
@@ -150,7 +149,7 @@ class BlockFetcher:
         """Yield short runs of the blocks that are neither here nor on their way, as of when each run is taken."""
         version, run = name_version(demand.leader, file.path, file.status), list[int]()
         for block in file.blocks:
-            if run and (block != run[-1] + 1 or len(run) == RUN_BLOCKS_MAX):
+            if run and (block != run[-1] + 1 or block % PIECE_BLOCKS == 0):
                 yield FileBlocks(file.path, file.status, run)
                 run = []
             if (version, block) not in self._transfers and not self._cache.has(version, block):

@@ -21,10 +21,12 @@ import msgspec
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.codec import Buffer
+from meshwit.files.blob_store import BlobStore
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.model.ids import PeerId
 from meshwit.peer.cache.block_folder import open_block_folder
 from meshwit.peer.jobs.caller_access.block_fetcher import BlockDemand, BlockFetcher
+from meshwit.peer.jobs.caller_access.output_fetcher import OutputFetcher
 from meshwit.peer.jobs.caller_access.served_views import ServedViews
 from meshwit.peer.jobs.device_interface import JobDevice
 from meshwit.peer.jobs.mesh_interface import JobMesh
@@ -40,10 +42,13 @@ from meshwit.workspace.file_view.queries import (
     NeedBlobs,
     NeedBlocks,
     ReadInBulk,
+    ReadOutput,
     ReportReads,
     ViewAnswer,
     ViewQuery,
+    attach_contents,
     describe_failure,
+    detach_contents,
 )
 
 SILENCE_S: Final = 30.0
@@ -90,6 +95,8 @@ class ViewService:
         self._heard_at: dict[PeerId, float] = {}
         self._dials: dict[PeerId, asyncio.Task[Any]] = {}
         self._blocks = BlockFetcher(self._cache, self._spawn, self._ask_neighbour)
+        assert isinstance(device.store, BlobStore)
+        self._outputs = OutputFetcher(device.store, self._ask)
         self._loop = asyncio.get_running_loop()
 
     def close(self) -> None:
@@ -118,13 +125,17 @@ class ViewService:
     def received(self, peer: PeerId, message: ViewRequest | ViewResponse, buffers: Sequence[Buffer]) -> None:
         """Handle a message from any peer."""
         if isinstance(message, ViewRequest):
-            self._spawn(self._respond(peer, message, b"".join(buffers)))
+            self._spawn(self._respond(peer, message, buffers[0] if buffers else b""))
         elif (waiting := self._pending.get((peer, message.serial))) and not waiting.done():
             self._heard_at[peer] = self._loop.time()
             try:
-                waiting.set_result(_answers.decode(buffers[0] if buffers else b""))
+                waiting.set_result(attach_contents(_answers.decode(buffers[0] if buffers else b""), buffers[1:]))
             except msgspec.MsgspecError as reason:
                 waiting.set_result(describe_failure(f"got an invalid answer ({reason})"))
+
+    async def fetch_output(self, peer: PeerId, name: str, size: int) -> bool:
+        """See `OutputFetcher.fetch`."""
+        return self._mesh.is_own(peer) and await self._outputs.fetch(peer, name, size)
 
     def unlinked(self, peer: PeerId) -> None:
         """Fail the queries that wait for a peer."""
@@ -138,16 +149,19 @@ class ViewService:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def _respond(self, peer: PeerId, request: ViewRequest, body: bytes) -> None:
+    async def _respond(self, peer: PeerId, request: ViewRequest, body: Buffer) -> None:
         try:
             query = _queries.decode(body)
             if isinstance(query, ReadInBulk) and query.caller and self._mesh.is_own(peer):
                 answer = await self._blocks.share(query)
+            elif isinstance(query, ReadOutput) and self._mesh.is_own(peer):
+                answer = await self._outputs.read(query)
             else:
                 answer = await self._served.answer(peer, request, query)
         except Exception as reason:  # without an answer, the task would wait
             answer = describe_failure(f"could not be served ({reason!a})")
-        self._say(peer, ViewResponse(request.serial), [msgspec.msgpack.encode(answer)])
+        answer, large = detach_contents(answer) if request.takes_buffers else (answer, [])
+        self._say(peer, ViewResponse(request.serial), [msgspec.msgpack.encode(answer), *large])
 
     async def _listen(self) -> None:
         server = await asyncio.start_server(lambda *ends: self._spawn(self._serve(*ends)), sock=self._listener)
@@ -222,7 +236,7 @@ class ViewService:
         waiting: asyncio.Future[ViewAnswer] = self._loop.create_future()
         self._pending[key] = waiting
         try:
-            self._say(peer, ViewRequest(step, key[1], item), [msgspec.msgpack.encode(query)])
+            self._say(peer, ViewRequest(step, key[1], item, takes_buffers=True), [msgspec.msgpack.encode(query)])
             while not (await asyncio.wait([waiting], timeout=SILENCE_S / 4))[0]:
                 # Any answer counts as a sign of life, since on a slow link this query may be queued behind many blocks.
                 silent_s = self._loop.time() - max(asked_at, self._heard_at.get(peer, 0.0))

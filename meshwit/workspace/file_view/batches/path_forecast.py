@@ -9,6 +9,7 @@ from __future__ import annotations
 import itertools
 import stat
 from collections.abc import Container, Iterator, Mapping
+from functools import cache, partial
 from typing import Final, NamedTuple
 
 from meshwit.workspace.file_view.batches.task_words import Words
@@ -79,9 +80,9 @@ class PathForecast:
             del self._words[first]
         known = {rule.apply(words): rule for rule in self._rules}
         uses = {file.path: _describe_use(file) for file in read}
-        rules = {}
+        rules, list_parts = {}, cache(partial(_list_parts, words))
         for path in itertools.islice(self._list_own(observed), PATHS_MAX):
-            if rule := known.get(path) or self._explain(path, words, observed.folder):
+            if rule := known.get(path) or self._explain(path, list_parts(), observed.folder):
                 rules[rule] = uses.get(path, ExpectedUse.STATUS)
         self._is_taken &= rules.keys() <= self._rules.keys()
         self._rules, self._earlier = rules, (words, observed.paths.keys())
@@ -94,10 +95,10 @@ class PathForecast:
             if path not in self._earlier[1] and (folder is None or folder.status is not None):
                 yield path
 
-    def _explain(self, path: bytes, words: Words, folder: bytes) -> _Rule | None:
+    def _explain(self, path: bytes, parts: Mapping[_Part, bytes], folder: bytes) -> _Rule | None:
         """Return a rule that gives this path, and that gives a path of the task before."""
         earlier_words, earlier_paths = self._earlier
-        rules = _list_rules(path, _list_parts(words), folder) if earlier_words else ()
+        rules = _list_rules(path, parts, folder) if earlier_words else ()
         return next((rule for rule in rules if rule.apply(earlier_words) in earlier_paths), None)
 
 
@@ -126,12 +127,12 @@ def _list_parts(words: Words) -> Mapping[_Part, bytes]:
 def _list_rules(path: bytes, parts: Mapping[_Part, bytes], folder: bytes) -> Iterator[_Rule]:
     above = folder if path.startswith(folder) else b""
     for part, text in parts.items():
-        before, found, after = path.rpartition(text)
-        if not found:
-            continue
-        first, *rest = path.removeprefix(above).split(text)
+        first, *rest = path.removeprefix(above).split(text)  # an absolute word has parts below the folder too
+        pieces = above + first, *rest
         if len(rest) > 1:
-            yield _Rule(part, (above + first, *rest))
-        if text.isdigit() and (bare := before.rstrip(b"0")) != before:
-            yield _Rule(part, (bare, after), len(before + text) - len(bare))
-        yield _Rule(part, (before, after))
+            yield _Rule(part, pieces)
+        for split in range(1, len(pieces)):  # a short text also occurs by chance
+            before, after = text.join(pieces[:split]), text.join(pieces[split:])
+            if text.isdigit() and (bare := before.rstrip(b"0")) != before:
+                yield _Rule(part, (bare, after), len(before + text) - len(bare))
+            yield _Rule(part, (before, after))

@@ -15,11 +15,12 @@ from meshwit.files.cache_quota import record_write_error
 from meshwit.files.eviction import RECENT_S, CacheEntry, evict, scan_files, sum_sizes
 from meshwit.system import SYSTEM
 from meshwit.system.disks.descriptors import open_descriptor
-from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES
+from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, PIECE_BLOCKS
 from meshwit.workspace.observations import FileStatus
 
 NAME: Final = "blocks"
 _KEPT_SHARE: Final = 0.8
+_STORED_BYTES: Final = BLOCK_BYTES + 4
 
 
 def default_folder() -> Path:
@@ -47,7 +48,7 @@ def name_version(device: str, path: bytes, status: FileStatus) -> str:
 
 
 class BlockCache:
-    """Stores each block in a file of its own, which ends with a checksum. Thread-safe.
+    """Stores each block with a checksum: in the file of its piece if that arrived whole, or else alone. Thread-safe.
 
     Blocks arrive too fast to wait for the next pruning, so this store keeps to its share of the budget as it writes.
     """
@@ -59,24 +60,23 @@ class BlockCache:
 
     def has(self, version: str, block: int) -> bool:
         """Whether `read` will probably succeed."""
-        return os.path.exists(self._locate(version, block))
+        return any(os.path.exists(file) for file, _ in self._list_places(version, block))
 
     def read(self, version: str, block: int) -> bytes | None:
         """Return a block, or None if it is absent. A damaged one, as after a power cut, is removed."""
-        try:
-            descriptor = open_descriptor(file := self._locate(version, block), os.O_RDONLY)
-        except OSError:
-            return None
-        with contextlib.suppress(OSError):
-            try:
-                stored = os.read(descriptor, BLOCK_BYTES + 4)
-                # Eviction takes the modification time for the time of the last use.
-                os.utime(descriptor)
-            finally:
-                os.close(descriptor)
-            if len(stored) > 4 and zlib.crc32(data := stored[:-4]).to_bytes(4, "little") == stored[-4:]:
-                return data
-            os.unlink(file)
+        for file, offset in self._list_places(version, block):
+            with contextlib.suppress(OSError):
+                descriptor = open_descriptor(file, os.O_RDONLY)
+                try:
+                    os.lseek(descriptor, offset, os.SEEK_SET)
+                    stored = os.read(descriptor, _STORED_BYTES)
+                    # Eviction takes the modification time for the time of the last use.
+                    os.utime(descriptor)
+                finally:
+                    os.close(descriptor)
+                if len(stored) > 4 and _compute_checksum(data := stored[:-4]) == stored[-4:]:
+                    return data
+                os.unlink(file)
         return None
 
     def store(self, version: str, first: int, data: bytes) -> None:
@@ -94,19 +94,24 @@ class BlockCache:
             self._room -= len(data)
             if self._room < 0:
                 self._evict(len(data))
-        for block, start in enumerate(range(0, len(data), BLOCK_BYTES), first):
-            file, content = self._locate(version, block), memoryview(data)[start : start + BLOCK_BYTES]
-            if not os.path.isdir(folder := os.path.dirname(file)):
-                os.makedirs(folder, exist_ok=True)
-            try:
-                # Views read without a lock, so a block gets its name only when it is whole. The checksum saves a sync.
-                with open(part := f"{file}.{threading.get_native_id()}", "wb") as stored:
-                    stored.writelines((content, zlib.crc32(content).to_bytes(4, "little")))
-                os.replace(part, file)
-            except OSError:
-                self._room = 0
-                Path(part).unlink(missing_ok=True)
-                raise
+        blocks = [memoryview(data)[start : start + BLOCK_BYTES] for start in range(0, len(data), BLOCK_BYTES)]
+        while blocks:
+            count = PIECE_BLOCKS if first % PIECE_BLOCKS == 0 and len(blocks) >= PIECE_BLOCKS else 1
+            self._write_file(self._locate(version, first, count), blocks[:count])
+            first, blocks = first + count, blocks[count:]
+
+    def _write_file(self, file: str, blocks: list[memoryview]) -> None:
+        if not os.path.isdir(folder := os.path.dirname(file)):
+            os.makedirs(folder, exist_ok=True)
+        try:
+            # Views read without a lock, so a file gets its name only when it is whole. The checksums save a sync.
+            with open(part := f"{file}.{threading.get_native_id()}", "wb") as stored:
+                stored.writelines(data for block in blocks for data in (block, _compute_checksum(block)))
+            os.replace(part, file)
+        except OSError:
+            self._room = 0
+            Path(part).unlink(missing_ok=True)
+            raise
 
     def _evict(self, needed: int) -> None:
         """Make room for this many bytes.
@@ -119,6 +124,17 @@ class BlockCache:
         used -= sum_sizes(evict(entries, limit * _KEPT_SHARE - needed))
         self._room = min(limit - used - needed, int(limit * (1 - _KEPT_SHARE)))
 
-    def _locate(self, version: str, block: int) -> str:
+    def _list_places(self, version: str, block: int) -> list[tuple[str, int]]:
+        """Return the files that may hold a block, each with its offset there."""
+        place = block % PIECE_BLOCKS
+        piece = self._locate(version, block - place, PIECE_BLOCKS)
+        return [(self._locate(version, block, 1), 0), (piece, place * _STORED_BYTES)]
+
+    def _locate(self, version: str, first: int, count: int) -> str:
         # The blocks of a large file are spread over the 256 folders, so that none of them grows huge.
-        return f"{self.folder}/{(int(version[:2], 16) + block // 64) % 256:02x}/{version}-{block}"
+        name = f"{version}-{first}" if count == 1 else f"{version}-{first}-{count}"
+        return f"{self.folder}/{(int(version[:2], 16) + first // 64) % 256:02x}/{name}"
+
+
+def _compute_checksum(block: bytes | memoryview) -> bytes:
+    return zlib.crc32(block).to_bytes(4, "little")

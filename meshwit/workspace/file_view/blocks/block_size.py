@@ -9,6 +9,8 @@ BLOCK_BYTES: Final = 128 * 1024
 
 Queries and cached files name blocks by their numbers, so all releases must agree on this size.
 """
+PIECE_BLOCKS: Final = 8
+"""A large file is fetched and cached in pieces of this many blocks, which begin at multiples of that number."""
 
 
 def count_blocks(size: int) -> int:
