@@ -60,7 +60,7 @@ def _measure(hosts: Hosts, data: Dataset, line: str, core: str) -> Usage:
     data.reset()
     os.sched_setaffinity(0, {int(hosts.cores[0])})  # the sampling must not count as the worker's
     before, own_s = _read_busy_seconds(), time.process_time()
-    with _sample_memory(int(hosts.cores[1])) as samples:
+    with sample_memory(int(hosts.cores[1])) as samples:
         data.run(line, [core], jobs=SLOTS)
     after, own_s = _read_busy_seconds(), time.process_time() - own_s
     os.sched_setaffinity(0, set(map(int, hosts.cores)))
@@ -80,7 +80,7 @@ def _read_busy_seconds() -> dict[str, float]:
 
 
 @contextlib.contextmanager
-def _sample_memory(core: int) -> Iterator[list[int]]:
+def sample_memory(core: int) -> Iterator[list[int]]:
     samples, has_ended = [0], threading.Event()
 
     def sample() -> None:

@@ -159,7 +159,9 @@ class PrivateContent:
         """Cut the file, or extend it with zeros."""
         self.inherited, self.appended_from, self.is_pending = min(self.inherited, size), None, True
         with self._open() as descriptor:
-            os.ftruncate(descriptor, size)
+            # After a cut to 0, even of an empty file, ext4 writes the file to the disk as soon as it is closed.
+            if os.fstat(descriptor).st_size != size:
+                os.ftruncate(descriptor, size)
 
     def make_whole(self, source: FileSource) -> None:
         """Copy the inherited bytes."""
