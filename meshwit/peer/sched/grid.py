@@ -532,8 +532,10 @@ class GridScheduler:
         return {each.peer: 1 / each.rate.median_s for each in self._forecast.holders if each.rate.count}
 
     def seen(self) -> dict[PeerId, ObservedPace]:
-        """Like `rates`, but based only on finished items."""
-        found = {each.peer: self._rates.seen(each.rate) for each in self._forecast.holders}
+        """Like `rates`, but based only on finished items. It is stored for later steps."""
+        costs = self._assignment.start_costs
+        holders = filter(costs.has_shown_speed, self._forecast.holders) if costs else self._forecast.holders
+        found = {each.peer: self._rates.seen(each.rate) for each in holders}
         return {peer: each for peer, each in found.items() if each is not None}
 
     def check(self) -> None:

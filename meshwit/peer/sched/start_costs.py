@@ -204,6 +204,10 @@ class StartCosts:
             return idle_tasks >= 1 or self._drained_at >= holder.result_at  # a caller that loops repays one more task
         return idle_tasks >= TRIAL_SPACING
 
+    def has_shown_speed(self, holder: Holder) -> bool:
+        """Return whether a peer's durations hold for later jobs, which find its software loaded."""
+        return holder.peer == self._home or not _has_only_first_tasks(holder)
+
     def note_results(self, holder: Holder, seconds: Sequence[float]) -> None:
         """Drop a doubtful estimate that these durations refute. Call this before they are observed."""
         is_doubtful = holder.is_on_trial or _has_only_first_tasks(holder)

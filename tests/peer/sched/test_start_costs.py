@@ -239,3 +239,11 @@ def test_burdens_that_have_left_do_not_delay_the_trial_of_another():
         caller.scheduler.peer_left(name, caller.now)
     others["d0"].serving_s = 0.0
     assert caller.map(200).done_by["d0"] > 60
+
+
+@pytest.mark.parametrize("slots", [1, 4])
+def test_first_tasks_do_not_make_a_device_seem_slow_to_later_jobs(slots):
+    caller = Caller(home=Device(0.5), other=Device(0.5, slots, first_s=3.0)).map(2 + slots)
+    assert caller.done_by["other"]
+    assert caller.scheduler.seen().keys() == {"home"}
+    assert caller.map(100).scheduler.seen().keys() == {"home", "other"}
