@@ -5,7 +5,7 @@ Theory of operation. This is optimistic concurrency control. Attempts run side b
 
 1. `outdated_inputs` compares what an attempt has read with the folder as it is now.
 2. `validation` decides what to do with each path that it has changed. `tool_state` first drops contested caches.
-3. `transaction_plan` stages the new contents under hidden names, and lists the renames.
+3. `transaction_plan` stages the new files and whole new folders under hidden names, and lists the renames.
 4. `journal` records that transaction, and `transactions` performs it.
 
 Any of the first three can discard the attempt. `rerun_placement` then decides where and how it is repeated.
@@ -24,6 +24,7 @@ Threads. Any thread or process may commit. Locks are taken in this order: that o
 file, which excludes other processes, and `FOLDER_LOCK`, which keeps this process from copying a half-changed folder.
 Before all these, an attempt from a view locks the files that it has opened. Most of the user's programs take no lock,
 so the files to be replaced are checked once more after staging. A timer thread syncs new files; see `sync_groups`.
+A group of attempts keeps the folder's lock file between them, and releases it before it waits for a locked file.
 
 Failures. An exception reverses the transaction before it propagates. After a kill or a power cut, the next process to
 lock the folder does so, unless the folder shows that all steps were taken. The `journal` explains what is synced when.

@@ -10,6 +10,7 @@ Theory of operation. A task's root folder is a FUSE mount, which `mounted_view` 
 
 When the task ends, `layer_changes` turns the layer into entries. They go to `workspace.commits` with the observations.
 `view_or_copy` decides which devices use a view, and `task_recall` when a task that waits for files is given back.
+`batches` lets short tasks share their queries and commits.
 
 Invariants:
 
