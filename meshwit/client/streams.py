@@ -95,7 +95,7 @@ class Stream(abc.ABC):
         self.window_min = 0
         """Items in flight that are allowed however long they take."""
         self.wanted = 0
-        """Items in flight that the leader has asked for, since each uses files of its own; see `StreamLeader`."""
+        """Items in flight that the leader has asked for; see `StreamLeader.wanted`."""
         self.device = ""
         """This device's name in output prefixes; empty if it is alone."""
         self.hint = ""
@@ -253,6 +253,11 @@ class Stream(abc.ABC):
     def has_ended(self) -> bool:
         """True if it runs no more calls, since its peer is gone or no device can run them."""
         return self._over is not None and self._heir is None
+
+    @property
+    def has_own_files(self) -> bool:
+        """True once the leader has found that each item uses files of its own."""
+        return self.wanted > 0
 
     @property
     def pending(self) -> int:

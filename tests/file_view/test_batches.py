@@ -129,6 +129,21 @@ def test_a_failed_call_costs_the_others_of_its_batch_nothing(shell, failure):
     run_program(shell, text)
 
 
+@pytest.mark.parametrize("cause", ["os.listdir('out')", "Path(f'in/{number}').write_bytes(bytes(5 * 10**6))"])
+def test_calls_that_were_committed_early_are_not_repeated_after_a_crash(shell, cause):
+    text = f"""
+    def work(number):
+        if number % 70 == 69:
+            os._exit(3)
+        if number % 70 == 60:
+            {cause}
+        os.mkdir(f"out/{{number}}")
+    futures = [executor.submit(work, number) for number in range(300)]
+    assert [number for number, future in enumerate(futures) if future.exception()] == [69, 139, 209, 279]
+    """
+    run_program(shell, text)
+
+
 def test_results_do_not_wait_for_a_long_call_of_their_batch(shell):
     text = """
     def work(number):

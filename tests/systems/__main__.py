@@ -33,6 +33,7 @@ SHORT_SUITE = (
     "tests/client/test_windows_conventions.py",
     "tests/workspace/test_copies_across_systems.py",
     "tests/workspace/test_sent_folders.py",
+    "tests/workspace/test_new_folders.py",
     "tests/programs/test_differing_tools.py",
     "tests/bench/test_load.py",
     "tests/peer/exec/test_shared_memory.py",

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import os
 import random
+import shutil
 import sys
-from collections import Counter
+import threading
+from collections import ChainMap, Counter
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from meshwit.files.blob_store import BlobStore
+from meshwit.system import SYSTEM
 from meshwit.workspace.commits.destination import AppliedAttempt, CompletionRecord, Destination
 from meshwit.workspace.commits.job_reversal import undo_job
 from meshwit.workspace.commits.journal import list_journals, recover
@@ -92,11 +96,11 @@ def test_a_name_that_is_taken_meanwhile_is_left_alone(folder, rival):
     def take_name(*_):
         for path, data in rival.items():
             (folder / path).mkdir() if data is None else (folder / path).write_bytes(data)
-        statuses.append((folder / "new").stat())
+        inodes.append((folder / "new").stat().st_ino)
 
-    statuses = []
+    inodes = []
     assert isinstance(apply(folder, describe(make_tree(5)), record=CompletionRecord(note=take_name)), Discard)
-    assert read_tree(folder) == rival and (folder / "new").stat() == statuses[0]
+    assert read_tree(folder) == rival and (folder / "new").stat().st_ino == inodes[0]
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="modes and links")
@@ -109,6 +113,55 @@ def test_modes_times_and_links_arrive(folder):
     apply(folder, changes)
     found = [(status.st_mode & 0o777, status.st_mtime_ns) for status in map(os.stat, folder.glob("new/[pl]*"))]
     assert sorted(found) == [(0o550, 10**18), (0o750, 2 * 10**17)] and (folder / "new/link").is_symlink()
+    assert not undo_job(list_journals()).missing and not read_tree(folder)
+
+
+def test_a_conflicting_version_keeps_its_own_name_in_a_folder_that_was_deleted(folder):
+    (folder / "new").mkdir(), (folder / "new/a.txt").write_bytes(b"old")
+    seen = {path.encode(): describe_status((folder / path).stat()) for path in ("new", "new/a.txt")}
+    shutil.rmtree(folder / "new")
+    changes = {b"new/a.txt": PathEntry(EntryKind.FILE, b"half", 0o644, source=b"new/a.txt")}
+    Destination(folder, BlobStore(folder.parent / "blobs"), "job").apply(Attempt(changes, seen, is_finished=False), "1")
+    assert read_tree(folder) == {"new": None, "new/a.conflict-1.txt": b"half"}
+    assert not undo_job(list_journals()).missing and not read_tree(folder)
+
+
+def test_a_path_that_is_as_long_as_the_system_allows_arrives(folder):
+    name = "x" * min(200, (SYSTEM.path_length_max or 4000) - len(str(folder / "a")) - 1)
+    apply(folder, describe(tree := {"a": None, f"a/{name}": b"long"}))
+    assert read_tree(folder) == tree
+
+
+@pytest.mark.skipif(SYSTEM.can_remove_open_files, reason="Windows")
+def test_a_new_folder_waits_for_a_scanner(folder):
+    def scan(_frame, event, function):
+        if event == "c_call" and function is os.rename and not scanned:
+            scanned.extend(file.open("rb") for file in folder.glob(".*.part/part0/0.txt"))
+            threading.Timer(2, lambda: [file.close() for file in scanned]).start()
+
+    scanned = []
+    sys.setprofile(scan)
+    try:
+        apply(folder, describe(make_tree(5)))
+    finally:
+        sys.setprofile(None)
+    assert scanned and read_tree(folder) == make_tree(5)
+
+
+def test_other_threads_commit_between_groups(folder):
+    destination = Destination(folder, BlobStore(folder.parent / "blobs"), "job")
+    trees = [make_tree(1, f"new{number}") for number in range(240)]
+
+    def commit(tree):
+        assert isinstance(destination.apply(Attempt(describe(tree), {}), "1"), AppliedAttempt)
+
+    with ThreadPoolExecutor(1) as other:
+        singles = other.map(commit, trees[120:])
+        for start in range(0, 120, 3):
+            with destination.grouped():
+                list(map(commit, trees[start : start + 3]))
+        list(singles)
+    assert read_tree(folder) == dict(ChainMap(*trees))
     assert not undo_job(list_journals()).missing and not read_tree(folder)
 
 

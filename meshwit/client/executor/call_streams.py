@@ -301,7 +301,7 @@ class CallStreams:
         try:
             form = self._form_for(packed)
             stream = self._stream(form, series.needs, series.snapshot)
-            if not stream.takes_blobs or stream.wanted:  # a group would hide the files of its calls from the forecast
+            if not stream.takes_blobs or stream.has_own_files:  # a group would hide those from the forecast
                 return None
             return CallGroup(stream, packed, calls, first, with_code=form is BY_VALUE, label=series.label)
         except Exception:  # one by one, each call gets its own error

@@ -143,7 +143,7 @@ class RemoteStream(Stream):
     def _gather(self) -> None:
         """Wait while items keep coming. Tasks with files that arrive one by one would get a batch each."""
         count = 0
-        for _ in range(GATHER_STEPS_MAX if self.wanted and self._flying else 0):
+        for _ in range(GATHER_STEPS_MAX if self.has_own_files and self._flying else 0):
             if len(self._waiting) <= count:
                 return
             count = len(self._waiting)

@@ -103,6 +103,15 @@ class AppliedAttempt(NamedTuple):
     edits: Sequence[bytes] = ()
 
 
+class _Group(threading.local):
+    """What the attempts of one thread share within `Destination.grouped`. Outside of it, `stack` is None."""
+
+    def __init__(self) -> None:
+        self.stack: contextlib.ExitStack | None = None
+        self.unsynced: list[Path] = []
+        self.open_files: Set[tuple[int, int]] | None = None
+
+
 class Destination:
     """A folder that one job changes. Thread-safe.
 
@@ -119,17 +128,13 @@ class Destination:
         self.job, self.title, self.kept_files = job, title, 0
         self._folder, self._store = folder, store
         self._journal: FolderJournal | None = None
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         self._written: set[bytes] = set()
         self.unfinished: list[tuple[bytes, PathEntry]] = []
         self._job_changes = JobChanges(folder, job)
         self._unpruned_bytes = 0
         self._has_work_in_place = self._has_job_log = self.syncs_at_once = False
-        self._group: contextlib.ExitStack | None = None
-        """What the attempts of a group share, if one is open."""
-        self._is_locked = False
-        self._unsynced: list[Path] = []
-        self._own_files: Set[tuple[int, int]] | None = None
+        self._group, self._is_locked = _Group(), False
 
     def note_work_in_place(self) -> None:
         """Let `undo` report that the journal does not cover all of the job."""
@@ -145,18 +150,21 @@ class Destination:
     def grouped(self) -> Iterator[None]:
         """Keep the folder locked between the attempts that a block applies. Each is still a transaction of its own.
 
-        No other thread may apply any meanwhile. The block must not wait for anything else, nor report a result.
+        The commits of other threads wait meanwhile. The block must not wait for anything else, nor report a result.
 
         Raises:
             OSError: with `syncs_at_once`, the new files of the block could not be made durable.
         """
+        group = self._group
+        group.unsynced, group.open_files = [], None
         try:
-            with contextlib.ExitStack() as self._group:
+            with contextlib.ExitStack() as group.stack:
                 yield
         finally:
-            unsynced, self._unsynced, self._group, self._own_files = self._unsynced, [], None, None
-        sync_paths(unsynced)
-        self._prune_if_due()
+            group.stack = None
+        sync_paths(group.unsynced)
+        with self._lock:
+            self._prune_if_due()
 
     def apply(self, attempt: Attempt, label: str, record: CompletionRecord = NO_RECORD) -> AppliedAttempt | Discard:
         """Validate an attempt, and apply it if it counts. `label` is for the names of conflicting files.
@@ -189,7 +197,7 @@ class Destination:
             return AppliedAttempt(Approval({}, set()), [], edits=edits)
         with self._lock:
             with contextlib.ExitStack() as alone:
-                journal = self._lock_journal(self._group or alone)
+                journal = self._lock_journal(self._group.stack or alone)
                 if record.has_job_log and not self._has_job_log:
                     self._has_job_log = True
                     note_job_log(journal.path)
@@ -208,6 +216,7 @@ class Destination:
                 self._journal.mark_incomplete()
             undo.prune(only_if_due=True)
         if not self._is_locked:
+            stack.enter_context(self._lock)
             stack.enter_context(self._journal.locked())
             stack.enter_context(self._journal.file.kept_open())
             self._is_locked = True
@@ -235,11 +244,11 @@ class Destination:
         exclude: Callable[..., contextlib.ExitStack] = partial(
             _file_locks.exclude_lock_holders, paths, is_writer=bool(attempt.changes), changing=changing
         )
-        if self._group is not None and paths:
-            self._own_files = self._own_files or _file_locks.identify_open_files()
+        if (group := self._group).stack is not None and paths:
+            group.open_files = group.open_files or _file_locks.identify_open_files()
             with contextlib.suppress(BlockingIOError):
-                return exclude(0.0, own=self._own_files)
-            self._group.close()  # the holder may be another job's commit, which waits for the folder
+                return exclude(0.0, own=group.open_files)
+            group.stack.close()  # the holder may be another job's commit, which waits for the folder
         return exclude(LOCKED_S)
 
     def _check_paths(self, attempt: Attempt) -> Discard | None:
@@ -290,7 +299,7 @@ class Destination:
             with journal.staging(plan.list_spares()):
                 plan.stage(self._store)
                 # Staging and syncing can take seconds, so they precede the lock that keeps runs from getting copies.
-                journal.sync_ahead(plan.transaction, always=self.syncs_at_once and self._group is None)
+                journal.sync_ahead(plan.transaction, always=self.syncs_at_once and self._group.stack is None)
                 with FOLDER_LOCK:
                     if attempt.can_repeat and (edited := self._find_edited(plan.transaction, current)):
                         return describe_conflict(edited)
@@ -306,8 +315,8 @@ class Destination:
                 raise
             cause = "that are one name on this disk" if reason.errno == errno.EEXIST else "on another disk"
             return Discard(DiscardReason.SPECIAL, f"changed files {cause}")
-        if self.syncs_at_once and self._group is not None:
-            self._unsynced += [self._folder / os.fsdecode(step.path) for step in plan.transaction.placed]
+        if self.syncs_at_once and self._group.stack is not None:
+            self._group.unsynced += [self._folder / os.fsdecode(step.path) for step in plan.transaction.placed]
         self._written.update(path for path, action in verdict.actions.items() if action in _WRITES)
         kept = [step.path for step in plan.transaction.taken if not step.is_moved]
         if not attempt.is_finished:

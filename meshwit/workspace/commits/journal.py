@@ -120,7 +120,7 @@ class FolderJournal:
         self._lock: BinaryIO | None = None
         self._group: SyncGroup | None = None
         self._synced_before = 0
-        self._is_committed = False
+        self._is_settled = False
         self._kept_for: dict[Path, Path] = {}
 
     @classmethod
@@ -299,7 +299,7 @@ class FolderJournal:
         # This precedes the last phase, so that an interruption reverses the task's record together with its files.
         record()
         self._advance(offset, transaction, Phase.DONE)
-        self._is_committed = transaction.only_adds  # all that was staged has its name, so nothing is left to settle
+        self._is_settled = transaction.only_adds  # all that was staged has its name, so nothing is left to settle
         return list(steps.notes.values())
 
     def undo(self, record: JournalRecord) -> dict[bytes, str]:
@@ -325,7 +325,7 @@ class FolderJournal:
         """
         assert self._lock is not None
         notes: dict[bytes, str] = {}
-        self._is_committed = False
+        self._is_settled = False
         data = msgspec.msgpack.encode(_Unfinished(os.fsencode(self.path), offset, staged, is_undo))
         with self._join_group(offset, is_undo=is_undo) as group:
             try:
@@ -336,7 +336,7 @@ class FolderJournal:
                     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
                 yield notes
             finally:
-                if not self._is_committed:
+                if not self._is_settled:
                     notes |= self._settle_noted(_Unfinished(b"", offset, staged, is_undo))
                 self._lock.truncate(0)
 

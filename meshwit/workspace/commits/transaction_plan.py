@@ -8,6 +8,7 @@ import os
 import time
 import zlib
 from collections.abc import Iterator
+from functools import cached_property
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
@@ -138,7 +139,7 @@ class TransactionPlan:
         elif action is FileAction.PUT and now.kind is not EntryKind.ABSENT:
             target = self._current[path].listed_as or path
             self._keep(target, is_replaced=now.kind is EntryKind.FILE, now=now)
-        self._spares[path] = self.transaction.locate_staged(path) or self._name_staged(path)
+        self._spares[path] = self.transaction.locate_staged(target) or self._name_staged(path)
         self.staged.append(StagedFile(target, self._spares[path], change, now, action is FileAction.APPEND))
 
     def list_spares(self) -> list[bytes]:
@@ -239,8 +240,17 @@ class TransactionPlan:
         if path not in self._made and self._current_entry(path).kind is not EntryKind.FOLDER:
             self._made.add(path)
             self.transaction.made_folders.append((path, mode))
-            if os.path.dirname(path) not in self._made and self._current[path].entry.kind is EntryKind.ABSENT:
+            is_outermost = os.path.dirname(path) not in self._made
+            if is_outermost and self._current[path].entry.kind is EntryKind.ABSENT and self._has_room_for_names:
                 self.transaction.staged_folders[path] = self._name_staged(path)
+
+    @cached_property
+    def _has_room_for_names(self) -> bool:
+        """Whether the paths stay within the system's limit while a staged folder has its longer name."""
+        if SYSTEM.path_length_max is None:
+            return True
+        longest = max(len(os.path.join(self._folder, os.fsdecode(path))) for path in self._attempt.changes)
+        return longest + len(self._journal.name_staged_file()) <= SYSTEM.path_length_max
 
     def _name_staged(self, path: bytes) -> bytes:
         return self._name_spare(path, self._journal.name_staged_file())

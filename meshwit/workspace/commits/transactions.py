@@ -464,7 +464,8 @@ def _rename_folder(source: Path, target: Path) -> None:
     """Give a folder a name that is free. Raises FileExistsError if it is not."""
     if not os.path.lexists(target):  # POSIX would replace an empty folder
         try:
-            await_release(lambda: source.rename(target), source)
+            # Windows refuses while a scanner has any file below it open.
+            await_release(lambda: source.rename(target), *(() if SYSTEM.can_remove_open_files else source.rglob("*")))
             return
         except OSError as reason:
             if reason.errno not in (errno.ENOTEMPTY, errno.ENOTDIR):

@@ -45,7 +45,7 @@ from meshwit.system.mounting.forked_launcher import DEVICE_ROOT
 from meshwit.system.mounting.launcher_client import LauncherLink, build_command
 from meshwit.workspace.ahead.folder_setup import RUN_ENDED
 from meshwit.workspace.entries import ContentPacker, Entries
-from meshwit.workspace.file_view.batches.commit_queue import CommitQueue, may_wait
+from meshwit.workspace.file_view.batches.commit_queue import CommitQueue
 from meshwit.workspace.file_view.batches.slot_batch import SINGLE_AFTER_CONFLICT
 from meshwit.workspace.file_view.batches.task_words import Words
 from meshwit.workspace.file_view.call_protocol import (
@@ -223,10 +223,10 @@ class _CallServer:
             self._source.is_tracing = self._calls < TRACED_CALLS
         if self._calls <= REPORTED_CALLS:
             send_quietly(self._link, ReportReads(outcome.read_blocks))
-        if observed.fault:
-            return observed.fault, b"", False
-        if changes and end.is_abandoned:
-            return ViewFault(ViewFaultKind.SPECIAL, f"wrote {display_path(min(changes))}, and then failed"), b"", False
+        if observed.fault or (changes and end.is_abandoned):
+            discard_transient(changes, self._store)
+            detail = f"wrote {display_path(min(changes, default=b''))}, and then failed"
+            return observed.fault or ViewFault(ViewFaultKind.SPECIAL, detail), b"", False
         # The view can only infer why a folder was listed, whereas the worker process knows.
         for path in map(os.fsencode, end.import_folders):
             if (listing := observed.listings.get(path)) and listing.use is ListingUse.SEARCH:
@@ -253,8 +253,8 @@ class _CallServer:
             with self.view.pause_requests():
                 self._remote.learn(end.position, observed, outcome.read_blocks)
                 self._remote.expect_changes(map(observed.lengthen, changes))
-                if may_wait(query) and not end.is_abandoned:
-                    self._queue.add(end.position, query)
+                # The results of a named map are a chain, from which a late discard would remove a link.
+                if not (end.is_abandoned or self._python.traces_inputs) and self._queue.offer(end.position, query):
                     return None, stamps, True
                 return self._commit(query), stamps, False
         return self._commit(query), stamps, False

@@ -318,6 +318,7 @@ class ServedViews:
                 calls[place] = query, item or 0
             except ViewFaultError as error:
                 faults[place] = error.fault
+                await asyncio.to_thread(discard_transient, query.changes, self._store)
         served.commits = served.commits or CallCommits(
             served.folder,
             served.roots,

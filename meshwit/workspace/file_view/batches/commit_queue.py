@@ -22,10 +22,10 @@ class _QueuedCall(NamedTuple):
     queued_at: float
 
 
-def may_wait(query: CommitChanges) -> bool:
+def _may_wait(query: CommitChanges) -> bool:
     """Whether a call has at most written small files that it had not read, and has succeeded without a lock.
 
-    Such a call rarely conflicts. It also does no harm if it is repeated because its process dies after the commit.
+    Such a call rarely conflicts, and others rarely wait for its files.
     """
     if query.has_raised or query.locked or query.possible_lock or query.patched or not query.seconds:
         return False
@@ -44,16 +44,22 @@ class CommitQueue:
         self._ask, self._lock = ask, threading.RLock()
         self._calls: list[_QueuedCall] = []
         self._bytes = 0
+        self._has_unreported = False
         self._faults: dict[int, ViewFault] = {}
 
-    def add(self, position: int, query: CommitChanges) -> None:
-        """Queue a call that `may_wait`."""
+    def offer(self, position: int, query: CommitChanges) -> bool:
+        """Queue a call if it may wait, and return whether it does. If not, the results so far are sent after it.
+
+        That is urgent once calls have been committed early: if their process died, they would be repeated.
+        """
+        contents = (change.content for change in query.changes.values())
+        size = sum(len(content) for content in contents if isinstance(content, bytes))
         with self._lock:
+            if self._has_unreported or self._bytes + size > QUEUED_BYTES_MAX or not _may_wait(query):
+                return False
             self._calls.append(_QueuedCall(position, query, time.monotonic()))
-            contents = (change.content for change in query.changes.values())
-            self._bytes += sum(len(content) for content in contents if isinstance(content, bytes))
-            if self._bytes > QUEUED_BYTES_MAX:
-                self.commit()
+            self._bytes += size
+            return True
 
     def commit(self) -> None:
         """Have the caller's device validate and apply the queued calls, in their order."""
@@ -61,6 +67,7 @@ class CommitQueue:
             calls, self._calls, self._bytes = self._calls, [], 0
             if not calls:
                 return
+            self._has_unreported = True
             now, positions = time.monotonic(), [call.position for call in calls]
             queries = [replace(query, seconds=query.seconds + now - queued_at) for _, query, queued_at in calls]
             try:
@@ -70,8 +77,8 @@ class CommitQueue:
             self._faults |= {positions[place]: fault for place, fault in faults.items()}
 
     def take_faults(self) -> dict[int, ViewFault]:
-        """Commit, and return why calls do not count, by position."""
+        """Before results are sent: commit, and return why calls do not count, by position."""
         with self._lock:
             self.commit()
-            faults, self._faults = self._faults, {}
+            faults, self._faults, self._has_unreported = self._faults, {}, False
             return faults

@@ -19,7 +19,7 @@ from meshwit.workspace.observations import FileStatus, TaskObservations
 
 PATHS_MAX: Final = 32
 """Only this many of a task's own paths are explained. Tasks that have more are not short."""
-AHEAD_BLOCKS_MAX: Final = 256
+EXPECTED_BLOCKS_MAX: Final = 256
 """The limit for the expected files of one batch. Further blocks are fetched as they are read."""
 _STARTS: Final = 0, -1, 1, 2, 3
 _CUTS: Final = 0, 1, 2
@@ -104,7 +104,7 @@ class PathForecast:
 
 def list_expected_blocks(query: ExaminePaths, answer: ViewAnswer) -> list[FileBlocks]:
     """Return what the tasks of a batch will read, in their order."""
-    files, room = [], AHEAD_BLOCKS_MAX
+    files, room = [], EXPECTED_BLOCKS_MAX
     for path, use in query.expected.items():
         if use and isinstance(status := answer.statuses.get(path), FileStatus) and stat.S_ISREG(status.mode):
             count = min(count_blocks(status.size), room if use is ExpectedUse.WHOLE else min(room, 1))
