@@ -5,14 +5,17 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import sys
 import time
 
 import psutil
 import pytest
 
 from meshwit.bench.fingerprint import cpu_model
+from meshwit.workspace.commits.journal_folders import hold_lock
 from meshwit.workspace.file_view.blocks.block_cache import BlockCache
 from tests.accounts import NO_RECALL
+from tests.file_view.environments import DebugLog
 from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for
 from tests.netlab import command
@@ -152,6 +155,47 @@ def test_a_caller_that_goes_away(fate):
             assert not (shell.folder / "big.sum").exists()
         desk.devices[1].stop()
         wait_for(lambda: not list_processes(desk, ""), "no process is left, and so no mount")
+
+
+WRITING_TWICE = """
+import meshwit, os, pathlib, time
+with meshwit.Executor(requires="not home") as executor:
+    executor.submit(pathlib.Path("first").touch).result()
+    print(flush=True)
+    while not os.path.exists("go"):
+        time.sleep(0.05)
+    executor.submit(os.rename, "first", "second").result()
+"""
+
+
+@long
+def test_a_device_that_is_lost_during_a_commit_causes_a_warning():
+    with desk_of(2, variables={"MESHWIT_DEBUG": "1"}) as desk:
+        (shell := desk.shell("work")).folder.joinpath("main.py").write_text(WRITING_TWICE)
+        with shell.start(f"exec {sys.executable} main.py") as process, contextlib.ExitStack() as stack:
+            stack.callback(process.kill)
+            process.stdout.readline()
+            stack.enter_context(hold_lock(next(desk.base.glob("d0/**/undo/locks/*"))))
+            shell("touch go")
+            wait_for(lambda: DebugLog(desk.caller).find(r"job \w+, attempt")[1:], "the commit waits", *desk.devices)
+            desk.devices[1].kill()
+            assert any("was lost while the changes of 1 call were applied" in line for line in process.stderr)
+
+
+@long
+def test_an_interrupt_stops_the_transfer_of_an_output():
+    def list_large():
+        return shell(f"find {desk.caller.cache} -size +1M", None).stdout
+
+    with desk_of(2) as desk:
+        slow = "tbf rate 16mbit burst 32kb latency 200ms"
+        desk.devices[1].host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", *slow.split()])
+        shell = desk.shell("work", "meshwit each --requires 'not home'")
+        process = shell.start("exec each 'head -c 100M /dev/urandom > {}' ::: large")
+        wait_for(list_large, "the output travels", *desk.devices)
+        process.send_signal(signal.SIGINT)
+        shell.finish(process, None)
+        wait_for(lambda: not list_large(), "its part is removed", *desk.devices)
 
 
 @long

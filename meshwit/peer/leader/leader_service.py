@@ -529,6 +529,7 @@ class LeaderService:
     def _forget(self, step: int) -> None:
         self._held.forget(step)
         self._messenger.forget(step)
+        self._reports.forget(step)
 
     def _prepare(self, job: RunningJob, effect: PrepareStep) -> None:
         self._steps[effect.step], job.waiting = job, ""

@@ -23,7 +23,7 @@ from meshwit.lang import compiled_script as ir
 from meshwit.lang.control import Failure
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.task_packing import activities_in
-from meshwit.model.display_text import one_line
+from meshwit.model.display_text import count_text, one_line
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
@@ -132,6 +132,7 @@ class StreamLeader(Leader):
         self.prepares_workers = False
         """Workers get the step as soon as it starts, and not with their first items."""
         self._closed = False
+        self._committed: set[int] = set()
         self._shown_numbers = array("q")
         self._expected = self._failed = self._uncounted = 0
         self._uncounted_by: dict[str, int] = {}
@@ -172,6 +173,12 @@ class StreamLeader(Leader):
     def forbid_duplicates(self) -> None:
         """Start no second copies from now on: the calls have turned out to use files."""
         self._step.scheduler.forbid_duplicates()
+
+    def note_commit(self, item: int) -> None:
+        """Note that the changes of a call are being applied, ahead of its result."""
+        if len(self._committed) > 2 * IN_FLIGHT_MAX:
+            self._committed = set(itertools.filterfalse(self._step.settled, self._committed))
+        self._committed.add(item)
 
     def note_own_files(self) -> None:
         """Make longer batches from now on: each call has turned out to use files of its own."""
@@ -243,9 +250,12 @@ class StreamLeader(Leader):
     def noted(self, peer: PeerId, note: str, now: float) -> list[Effect]:
         """Show the caller how a worker's environment progresses."""
         if self.state is JobState.RUNNING and peer in self._step.workers:
-            text, name = f"{one_line(note, 300)}\n", self._name_of(peer)
-            self._notify(events.Printed(self._step.activity, None, -1, text, name, stderr=True, at=now - self._started))
+            self._show(peer, note, now)
         return self._take_effects()
+
+    def _show(self, peer: PeerId, note: str, now: float) -> None:
+        text, name = f"{one_line(note, 300)}\n", self._name_of(peer)
+        self._notify(events.Printed(self._step.activity, None, -1, text, name, stderr=True, at=now - self._started))
 
     @property
     def waiting(self) -> int:
@@ -279,6 +289,15 @@ class StreamLeader(Leader):
         if worker.id in self._step.workers and not self._trusts(worker) and worker.id not in self._untrusted:
             self._dispatcher.left(worker.id, now)  # it had the same owner until now
         return super().worker_joined(self._admit(worker), now)
+
+    def worker_left(self, peer: PeerId, now: float) -> list[Effect]:
+        """Remove a worker that is gone, and warn of calls that may now take effect twice."""
+        held = [item for item in self._committed if self._step.scheduler.assignments.is_held_by(item, peer)]
+        if held and self.state is JobState.RUNNING:
+            self._committed.difference_update(held)
+            calls = count_text(len(held), "call")
+            self._show(peer, f"was lost while the changes of {calls} were applied, so those may happen twice", now)
+        return super().worker_left(peer, now)
 
     def refused(self, step: int, peer: PeerId, reason: str, now: float) -> list[Effect]:
         """Handle a worker that refuses the step; the stream fails if no other can run it."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import Any, Final, Protocol, TypeAlias, assert_never
+from typing import Final, Protocol, TypeAlias, assert_never
 
 from meshwit import events
 from meshwit.codec import Buffer, Codec
@@ -86,7 +86,8 @@ class WorkerReports:
         self._heard = heard
         self._perform = perform
         self._loop = asyncio.get_running_loop()
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._fetches: dict[asyncio.Task[None], int] = {}
+        """Each with its step."""
         self.in_transit: Counter[PeerId] = Counter()
         """Reports whose blobs are being fetched, by worker."""
         self._reported: dict[PeerId, tuple[float, list[TaskProgress]]] = {}
@@ -103,8 +104,14 @@ class WorkerReports:
 
     def close(self) -> None:
         """Stop fetching."""
-        for task in self._tasks:
+        for task in self._fetches:
             task.cancel()
+
+    def forget(self, step: int) -> None:
+        """Stop fetching the results of a step that has ended."""
+        for task, fetched_step in self._fetches.items():
+            if fetched_step == step:
+                task.cancel()
 
     def received(self, peer: PeerId, message: ToLeader, buffers: Sequence[Buffer]) -> None:
         """Handle a worker's message; one about an unknown step is ignored."""
@@ -124,7 +131,9 @@ class WorkerReports:
         match message:
             case TaskResults():
                 if message.blobs and peer != self._me:
-                    self._spawn(self._take_with_blobs(peer, message, buffers))
+                    task = self._loop.create_task(self._take_with_blobs(peer, message, buffers))
+                    self._fetches[task] = message.step
+                    task.add_done_callback(self._fetches.pop)
                 else:
                     self._take_results(peer, message, buffers, {})
             case BatchesBegun(step=step, batches=batches):
@@ -174,8 +183,3 @@ class WorkerReports:
             job.leader.request("take_report", received, faults, report=received)
         else:
             self._perform(job, *take_report(job.leader, self._codec, self._loop.time(), received, faults))
-
-    def _spawn(self, work: Any) -> None:
-        task = self._loop.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)

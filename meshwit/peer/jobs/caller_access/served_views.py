@@ -343,3 +343,5 @@ class ServedViews:
         # A failed call that the caller's device will repeat must leave no files.
         if query.has_raised and not (stream.conclude(peer, item) if stream else peer == self._me or not has_home):
             raise ViewFaultError(ViewFaultKind.SERVING, "wrote files, and then failed")
+        if stream is not None:
+            stream.note_commit(item)
