@@ -58,6 +58,14 @@ def measure_cold(hosts: Hosts, workload: Workload, scale: int) -> dict[str, floa
     return seconds
 
 
+def measure_alone(hosts: Hosts, workload: Workload, scale: int) -> dict[str, float]:
+    """Return only the two columns that show meshwit's cost on one device."""
+    data = Dataset(hosts, workload, scale)
+    seconds = {"usual tool": data.measure(workload.usual), "one device": data.measure(workload.meshwit)}
+    shutil.rmtree(data.shell.folder)
+    return seconds
+
+
 def print_row(cells: Sequence[str]) -> None:
     print(f"| {' | '.join(cells)} |", flush=True)
 
@@ -73,13 +81,14 @@ def main() -> None:
     parser.add_argument("--release", choices=[release.name for release in releases()], help="measure that instead")
     modes = parser.add_mutually_exclusive_group()
     modes.add_argument("--cold", action="store_true", help="compare only the first job on two hosts with two cores")
+    modes.add_argument("--alone", action="store_true", help="compare only one device with the usual tool")
     modes.add_argument("--wide", action="store_true", help=f"the CPU time and memory of a host with {wide.SLOTS} slots")
     options, rows = parser.parse_args(), {}
     workloads, columns = (WIDE_WORKLOADS, wide.COLUMNS) if options.wide else (WORKLOADS, COLUMNS)
     if unknown := set(options.workloads) - workloads.keys():
         parser.error(f"there is no workload {min(unknown)}")
     measure = measure_cold if options.cold else partial(measure_round, with_rivals=options.rivals)
-    measure = wide.measure_wide if options.wide else measure
+    measure = wide.measure_wide if options.wide else measure_alone if options.alone else measure
     print_row(["CPU seconds" if options.wide else "seconds", *columns])
     print_row(["---"] * (1 + len(columns)))
     with open_hosts(options.mbit, options.round_trip_ms, options.release) as hosts:
