@@ -243,7 +243,7 @@ class ForeignFiles:
         """The caller's folder and the path within it, if the running call means one of its files."""
         files = self._active_mirror() if self._calls and not _is_no_file(path) else None
         relative = self._relative(path) if files else ""
-        return (files, relative) if files and relative and not asks_for_itself() else None
+        return (files, relative) if files and relative and not asks_for_itself(is_whole_path=True) else None
 
     def await_refusals(self) -> None:
         """Abandon the running call once another thread or a child is refused. Blocks for ever."""
@@ -534,12 +534,16 @@ def _is_sent_by_caller() -> bool:
     return str(sys._getframe(2).f_globals.get("__name__")).startswith(("meshwit.plugins.", "meshwit.pycall.pickling."))
 
 
-def asks_for_itself() -> bool:
-    """True if Python or a package accesses a file for itself, such as for a traceback's source line."""
+def asks_for_itself(*, is_whole_path: bool = False) -> bool:
+    """True if Python or a package accesses a file for itself, such as for a traceback's source line.
+
+    Args:
+        is_whole_path: the path is known not to be relative to an open folder.
+    """
     frame = sys._getframe(2)
     while frame is not None:
         name = str(frame.f_globals.get("__name__", ""))
-        if name in _OF_PYTHON or frame.f_code.co_name in _GO_ON:
+        if name in _OF_PYTHON or (frame.f_code.co_name in _GO_ON and not is_whole_path):
             return True
         if not (_is_inner(name) or name.startswith("importlib.resources")):
             return False

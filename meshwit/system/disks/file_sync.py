@@ -42,7 +42,7 @@ def sync_paths(paths: Iterable[AnyPath]) -> None:
         OSError: a disk could not write the data.
     """
     unique = list(dict.fromkeys(paths))
-    if len(unique) >= _WHOLE_DISK_MIN:
+    if sys.platform == "linux" and len(unique) >= _WHOLE_DISK_MIN:
         unique = _sync_whole_disks(unique)
     if len(unique) >= _BATCH_MIN:
         _start_writing(unique)
@@ -62,9 +62,8 @@ def sync_paths(paths: Iterable[AnyPath]) -> None:
 
 def _sync_whole_disks(paths: list[AnyPath]) -> list[AnyPath]:
     """Where Linux can do so cheaply, sync the disks of these paths. Returns the paths that are left."""
-    if sys.platform != "linux" or not (sync_disk := getattr(_ctypes.CDLL(None, use_errno=True), "syncfs", None)):
-        return paths
-    if not (disks := _list_quiet_disks()):
+    sync_disk = getattr(_ctypes.CDLL(None), "syncfs", None)
+    if sync_disk is None or not (disks := _list_quiet_disks()):
         return paths
     by_disk: dict[int, list[AnyPath]] = {}
     for path in paths:
@@ -79,7 +78,8 @@ def _sync_whole_disks(paths: list[AnyPath]) -> list[AnyPath]:
 
 def _list_quiet_disks() -> set[int]:
     """Return the device numbers of the `_LOCAL_DISKS`; none if much data waits to be written, or the kernel is old."""
-    assert sys.platform == "linux"
+    if sys.platform != "linux":
+        return set()
     try:
         release = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
         unwritten = re.findall(rb"(?m)^(?:Dirty|Writeback): +(\d+) kB", Path("/proc/meminfo").read_bytes())
