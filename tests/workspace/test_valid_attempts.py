@@ -304,13 +304,13 @@ def test_a_retry_continues_from_its_checkpoint(shell):
 @long
 @only_copies
 def test_interrupted_runs_keep_their_new_files(shell, tmp_path):
-    count = 4 if shell.device else 2
+    count, away = 2, "--requires 'not home'" if shell.device else ""
     script(
         shell,
         f"open(f'.state/{{name}}', 'w').write('x'); os.remove(name); os.mkdir('{tmp_path}/' + name); time.sleep(600)",
     )
     process = shell.start(
-        f"mkdir .state; touch $(seq {count}); exec each --with .state python3 s.py ::: $(seq {count})"
+        f"mkdir .state; touch $(seq {count}); exec each {away} --with .state python3 s.py ::: $(seq {count})"
     )
     wait_for(lambda: len(list(tmp_path.glob("[0-9]"))) == count, "all have begun")
     process.send_signal(signal.SIGINT)
