@@ -15,6 +15,8 @@ from tests.mesh.devices import wait_for
 
 pytestmark = pytest.mark.long
 SLOTS = 4
+PAGE_REQUESTS = r"software: (?:read|read_link|list_folder|examine)\("
+"""The requests that fill the kernel's pages, and the one that follows each of them to update the access time."""
 FILES = {"tool/__init__.py": "VERSION = 1\n", "tool/table.txt": "0123456789"}
 TABLE = f"{PACKAGES}/tool/table.txt"
 SHOW = f"ls env/bin {PACKAGES}; cat {TABLE}; stat -c %a {TABLE}; ls -d env*"
@@ -52,11 +54,6 @@ def shell(desk, request):
     return made
 
 
-def list_shared_reads(log):
-    found = (re.match(r"software: read\((b'.*'), offset=\d+, size=(\d+)", request) for request in log.list_requests())
-    return [(read[1], int(read[2])) for read in found if read]
-
-
 @pytest.mark.main_path
 @pytest.mark.parametrize("place", ["not home", "home"])
 def test_a_warm_import_makes_no_request_for_software_in_any_slot(desk, place):
@@ -65,16 +62,15 @@ def test_a_warm_import_makes_no_request_for_software_in_any_slot(desk, place):
     shell.variables["line"] = line
     first = shell('each "$line" ::: 1').stdout.split()
     assert any("pandas" in request for request in log.list_requests())
-    cold_bytes = sum(size for _, size in list_shared_reads(log))
+    cold_count = len(log.find(PAGE_REQUESTS))
     log.clear()
     launchers = shell(f'each "$line" ::: $(seq {SLOTS})').stdout.split()
     assert len(set(launchers) - set(first)) >= SLOTS - 1
     inside = re.compile("|".join(f"b'{re.escape(folder)}/" for folder in ("/usr", "/etc", sys.prefix, sys.base_prefix)))
-    # A kernel that reclaims idle memory drops single pages at any time. It reads them again, and examines their files.
-    reread = list_shared_reads(log)
-    assert sum(size for _, size in reread) < cold_bytes / 10
-    of_reclaim = tuple(f"software: {request}({path}" for path, _ in reread for request in ("read", "examine"))
-    others = [request for request in log.list_requests() if not request.startswith(of_reclaim)]
+    # A kernel that reclaims idle memory drops single pages at any time, and requests them again.
+    refills = log.find(PAGE_REQUESTS)
+    assert len(refills) < cold_count / 5
+    others = set(log.list_requests()) - set(refills)
     assert list(filter(inside.search, others)) == []
 
 

@@ -20,6 +20,7 @@ from meshwit.workspace.commits.journal import list_journals, recover
 from meshwit.workspace.commits.sync_groups import sync_all_groups
 from meshwit.workspace.commits.validation import Attempt, Discard
 from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry, describe_status
+from tests.selection import NOT_APPLICABLE
 from tests.workspace.disk_images import DiskImage
 from tests.workspace.killed_commit import kill_during, read_tree
 
@@ -132,7 +133,7 @@ def test_a_path_that_is_as_long_as_the_system_allows_arrives(folder):
     assert read_tree(folder) == tree
 
 
-@pytest.mark.skipif(SYSTEM.can_remove_open_files, reason="Windows")
+@pytest.mark.skipif(SYSTEM.can_remove_open_files, reason=NOT_APPLICABLE + "needs Windows")
 def test_a_new_folder_waits_for_a_scanner(folder):
     def scan(_frame, event, function):
         if event == "c_call" and function is os.rename and not scanned:
