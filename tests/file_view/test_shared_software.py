@@ -15,8 +15,6 @@ from tests.mesh.devices import wait_for
 
 pytestmark = pytest.mark.long
 SLOTS = 4
-PAGE_REQUESTS = r"software: (?:read|read_link|list_folder|examine)\("
-"""The requests that fill the kernel's pages, and the one that follows each of them to update the access time."""
 FILES = {"tool/__init__.py": "VERSION = 1\n", "tool/table.txt": "0123456789"}
 TABLE = f"{PACKAGES}/tool/table.txt"
 SHOW = f"ls env/bin {PACKAGES}; cat {TABLE}; stat -c %a {TABLE}; ls -d env*"
@@ -54,6 +52,20 @@ def shell(desk, request):
     return made
 
 
+def list_shared_reads(log):
+    found = (re.match(r"software: read\((b'.*'), offset=\d+, size=(\d+)", request) for request in log.list_requests())
+    return [(read[1], int(read[2])) for read in found if read]
+
+
+def list_refills(log):
+    """Return the requests for pages of files, links and folders, and the examinations of the same nodes."""
+    refills = log.find(r"software: (?:read|read_link|list_folder)\(")
+    # The log names files and links by their path, and a listed folder by its node.
+    nodes = {re.search(r"\((?:handle=)?(b'.*?'|\d+)", request)[1] for request in refills}
+    examined = (re.match(r"software: examine\((b'.*')\) -> node (\d+)", request) for request in log.list_requests())
+    return refills + [found.string for found in examined if found and nodes.intersection(found.groups())]
+
+
 @pytest.mark.main_path
 @pytest.mark.parametrize("place", ["not home", "home"])
 def test_a_warm_import_makes_no_request_for_software_in_any_slot(desk, place):
@@ -62,13 +74,14 @@ def test_a_warm_import_makes_no_request_for_software_in_any_slot(desk, place):
     shell.variables["line"] = line
     first = shell('each "$line" ::: 1').stdout.split()
     assert any("pandas" in request for request in log.list_requests())
-    cold_count = len(log.find(PAGE_REQUESTS))
+    cold_bytes, cold_count = sum(size for _, size in list_shared_reads(log)), len(list_refills(log))
     log.clear()
     launchers = shell(f'each "$line" ::: $(seq {SLOTS})').stdout.split()
     assert len(set(launchers) - set(first)) >= SLOTS - 1
     inside = re.compile("|".join(f"b'{re.escape(folder)}/" for folder in ("/usr", "/etc", sys.prefix, sys.base_prefix)))
-    # A kernel that reclaims idle memory drops single pages at any time, and requests them again.
-    refills = log.find(PAGE_REQUESTS)
+    # A kernel that reclaims idle memory drops single pages at any time. It reads them again, and examines their files.
+    assert sum(size for _, size in list_shared_reads(log)) < cold_bytes / 10
+    refills = list_refills(log)
     assert len(refills) < cold_count / 5
     others = set(log.list_requests()) - set(refills)
     assert list(filter(inside.search, others)) == []
