@@ -335,7 +335,12 @@ class MemberContact:
         self.traversal.refresh()
         self._listener.path_measured(link.peer)
 
+    def _update_route(self, link: Link) -> bool:
+        member = self.roster.member(link.peer)
+        return member is not None and self.links.update_route(link, member.addresses)
+
     def _note_route(self, link: Link) -> None:
+        self._update_route(link)
         if link.info.addresses and link.relay is None:
             self.book.add_reached(link.peer, link.address, self._wall(), link.info.name)
             self._book_file.changed()
@@ -421,6 +426,9 @@ class MemberContact:
         if topic == peer_records.MEMBER and member is not None:
             listening = [(host, member.port) for host in member.addresses]
             self.book.add_announced(owner, listening, self._wall(), member.name, member.chain)
+            for link in list(self.links.links.values()):
+                if owner in (self.me, link.peer) and self._update_route(link):
+                    self._on_reroute(link)
         elif topic == PUBLIC_TOPIC:
             self.book.set_public(owner, decode_public(payload))
         if topic in (peer_records.MEMBER, PUBLIC_TOPIC):

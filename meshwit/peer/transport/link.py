@@ -117,6 +117,11 @@ class Link:
         connection.find_target = partial(self._find_target, connection)
 
     @property
+    def connection(self) -> Connection:
+        """The connection that carries new messages."""
+        return self._current
+
+    @property
     def route(self) -> LinkRoute:
         """How the peer is reached."""
         return "relayed" if self.relay is not None else "local" if self._current.is_local else "direct"

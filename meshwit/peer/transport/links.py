@@ -465,7 +465,7 @@ class Links:
         info = done.info
         connection.parser.only = None
         connection.replaces = done.replaces
-        connection.is_local = not connection.is_arranged and self._is_local(connection.remote[0], info)
+        connection.is_local = self._is_local(connection, [host for host, _ in info.addresses])
         link = self._links.get(info.id)
         if link is not None:
             if link.info.instance == info.instance and link.connection_id != done.gone and link.can_add(connection):
@@ -485,10 +485,20 @@ class Links:
         self._report(lambda observer: observer.link_up(link))
         return link
 
-    def _is_local(self, host: str, info: PeerInfo) -> bool:
+    def _is_local(self, connection: Connection, member_hosts: Collection[str]) -> bool:
         """True if a member is on one of this device's networks under its own address, not that of a router."""
-        is_own = any(host == each for each, _ in info.addresses)
-        return is_unrouted(host) or (is_own and is_inside(host, self.networks()))
+        host = connection.remote[0]
+        is_nearby = is_unrouted(host) or (host in member_hosts and is_inside(host, self.networks()))
+        return is_nearby and not connection.is_arranged
+
+    def update_route(self, link: Link, member_hosts: Collection[str]) -> bool:
+        """Make a direct link local if the addresses that its peer announces show that it is. True if it changed.
+
+        A device can use a new address before it has noticed it, so a handshake may not name the one that it runs on.
+        """
+        has_changed = link.route == "direct" and self._is_local(link.connection, member_hosts)
+        link.connection.is_local |= has_changed
+        return has_changed
 
     def expects_second_connection(self, link: Link) -> bool:
         """Return whether a second, outgoing connection to the link's peer may still authenticate."""

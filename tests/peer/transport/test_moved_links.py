@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ipaddress
 
 import pytest
 
@@ -106,3 +107,25 @@ def test_link_waits_for_a_slow_connection_that_it_leaves(tmp_path):
             assert [payload for _, payload in b.got] == MESSAGES and not b.downs() and not watcher.monitors
 
     run(main, 60)
+
+
+@pytest.mark.parametrize(
+    ("host", "announced", "route"),
+    [
+        ("192.168.1.11", ["100.64.0.11", "192.168.1.11"], "local"),
+        ("192.168.1.1", ["100.64.0.11", "192.168.1.11"], "direct"),  # the address of a router
+        ("192.168.3.11", ["192.168.3.11"], "direct"),  # another network
+    ],
+)
+def test_link_becomes_local_when_its_address_is_announced_later(tmp_path, host, announced, route):
+    async def main():
+        async with peers(tmp_path, "a", "b") as (a, b):
+            link = await a.links.connect(b.id, [b.address])
+            a.links.networks = lambda: [ipaddress.ip_network("192.168.1.0/24")]
+            link.connection.remote, link.connection.is_local = (host, 7723), False
+            assert not a.links.update_route(link, ["100.64.0.11"])
+            assert a.links.update_route(link, announced) == (route == "local")
+            assert link.route == route
+            assert not a.links.update_route(link, announced)
+
+    run(main)
