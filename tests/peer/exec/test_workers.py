@@ -21,6 +21,7 @@ from meshwit.peer.exec import process_start
 from meshwit.peer.exec.batches import EncodedItems, TaskBatch
 from meshwit.peer.exec.frames import PREFIX
 from meshwit.peer.exec.messages import TaskFailure, read_from_worker
+from meshwit.peer.exec.pool_state import Recalling
 from tests.portability import needs_posix
 
 posix = pytest.mark.skipif(sys.platform == "win32", reason="signals and process groups")
@@ -489,6 +490,8 @@ def test_worker_loading_cancelled_step_is_reused(tmp_path):
                 await until(lambda: driver.pool._core.running(0) is not None)
                 worker = driver.pool._crew.workers[0].pid
                 driver.pool.cancel(step)
+            # A worker that finished loading before it read the recall would begin the task, and be killed for that.
+            await until(lambda: driver.pool._core.running(0).recalling is Recalling.ANSWERED)
             gate.touch()
             await until(driver.pool.wants_more)
             assert set((await driver.run("pid", [1, 2])).values.values()) == {worker}
