@@ -98,11 +98,11 @@ class _KeptView:
             try:
                 link = self.connect(host.view_access) if host.view_access else None
                 job = self._open_job(program, home, link)
-                may_give_back = not (request.is_final or request.live)
-                task = BeginTask(request.job, request.snapshot, None if home else host.view_access, may_give_back)
+                process = 0 if request.is_final or request.live else os.getpid()
+                task = BeginTask(request.job, request.snapshot, None if home else host.view_access, process)
                 view = self._prepare_view(job, link, host.scratch, task, trace=request.trace if home else b"")
                 if isinstance(self._source, RemoteFiles) and link:
-                    self._source.link, self._source.may_give_back = link, may_give_back
+                    self._source.link, self._source.waits.process = link, process
                 self._join_batch(view, SlotBatch.current if request.may_wait and not request.attachment else None)
                 view.begin(job.caller.folder, (request.job, request.snapshot), job.caller.roots)
                 job.runs += 1
@@ -219,7 +219,7 @@ class _KeptView:
                 view.live.finish(has_succeeded=not reply.failure, has_processes=False)
             remote = self._source if isinstance(self._source, RemoteFiles) else None
             # `finish` resets both.
-            stalled_s, fetched_bytes = (remote.stalls.stalled_s, remote.fetched_bytes) if remote else (0.0, 0)
+            stalled_s, fetched_bytes = (remote.waits.stalled_s, remote.fetched_bytes) if remote else (0.0, 0)
             inputs, answering_s, ended = view.take_trace(), view.measure_answering() - answered_s, time.thread_time()
             changes, observed, read_blocks, *_ = view.finish(_choose_packer(program, job.caller), has_processes=False)
         if view.software is not None:

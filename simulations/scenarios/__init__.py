@@ -16,6 +16,7 @@ from simulations.scenarios.fair_shares import FAIR_SHARES
 from simulations.scenarios.false_deaths import FROZEN, LOSS_5, LOSS_20
 from simulations.scenarios.forming import BUSY, JOIN_STORM, TRAFFIC, WIDE
 from simulations.scenarios.partitions import HALVES, ONE_WAY, SINGLE
+from simulations.scenarios.placement import PLACEMENT
 from simulations.scenarios.scheduling import SCHEDULING
 from simulations.scenarios.sites import SITES
 from simulations.scenarios.takeovers import TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, TAKEOVER_SPLITS
@@ -43,6 +44,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         *DIRECTORY.values(),
         WIDE,
         *SCHEDULING,
+        PLACEMENT,
         TAKEOVER,
         TAKEOVER_ONCE,
         TAKEOVER_PEOPLE,

@@ -32,7 +32,7 @@ from meshwit.programs.messages import RunReply, RunRequest, unpack
 from meshwit.programs.run_preparation import CommandOptions, PreparedRun
 from meshwit.programs.settlement import SettledRun
 from meshwit.workspace.commits.recovery import recovery_after_kill
-from meshwit.workspace.commits.rerun_placement import FIRST_COURSE, RunCourse, RunPlace
+from meshwit.workspace.commits.rerun_placement import FIRST_COURSE, RunCourse
 
 QUEUED_S: Final = 1.0
 """Other devices may be resting, or busy with other jobs. If lower, runs are withdrawn on their way there."""
@@ -226,9 +226,7 @@ class AttachedJob:
 
     def _check_outcome(self, outcome: SettledRun | RunCourse, relay: StreamRelay) -> None:
         if isinstance(outcome, RunCourse) and self._policy.has_home:
-            is_only_recalled = outcome.is_recalled and outcome.place is RunPlace.HOME and outcome.may_view
-            if not (is_only_recalled and self._options.cache):  # a local process would leave nothing in the cache
-                self._fall_back(relay, outcome.cause)
+            self._fall_back(relay, outcome.cause)
         elif isinstance(outcome, SettledRun) and not outcome.is_applied:
             self._fall_back(relay, f"had no valid attempt ({outcome.reply.error})")
 

@@ -39,6 +39,8 @@ from meshwit.peer.protocol.package_versions import ControllerVersion
 from meshwit.peer.protocol.stream_needs import SKIPPED_BY
 from meshwit.peer.protocol.tasks import PrintedLines, TaskResults
 from meshwit.peer.sched.assignments import GivenBatch
+from meshwit.peer.sched.learning import NO_COSTS, TaskCosts
+from meshwit.peer.sched.peer_costs import Stall
 
 LATE_S = 0.5
 
@@ -153,6 +155,33 @@ class Leader(abc.ABC):
         self._dispatcher.given_back(step, peer, items, now)
         return self._advance(now)
 
+    def stalled(self, number: int, peer: PeerId, item: int, stall: Stall, now: float) -> list[Effect]:
+        """Handle the report that a running item waits for files. `is_recalled` then says whether it may go on."""
+        if (step := self._assigned_step(number, peer)) is None or self.is_recalled(number, peer, item):
+            return []
+        attempts = list_attempts(step, [item]) if step.scheduler.assignments.is_held_by(item, peer) else []
+        if (effects := step.scheduler.stalled(peer, item, stall, now)) is None:
+            return []
+        step.recalled.setdefault(peer, set()).add(item)
+        self._count_dropped(attempts, now)
+        self._on_recall(peer, item, now)
+        self._dispatcher.apply_effects(step, effects, now)
+        return self._advance(now)
+
+    def is_recalled(self, step: int, peer: PeerId, item: int) -> bool:
+        """True if a peer's attempt at an item must end, because another peer starts it again."""
+        running = self._assigned_step(step, peer)
+        return running is not None and item in running.recalled.get(peer, ())
+
+    def take_recalled(self, step: int, peer: PeerId, items: Iterable[int]) -> set[int]:
+        """Return those items of a report whose outcomes are void, because they only show the end of a recall."""
+        running = self._assigned_step(step, peer)
+        if running is None or not (recalled := running.recalled.get(peer)):
+            return set()
+        found = recalled.intersection(items)
+        recalled -= found
+        return found
+
     def printed(self, peer: PeerId, lines: PrintedLines, now: float) -> list[Effect]:
         """Report lines of a task that still runs."""
         step = self._assigned_step(lines.step, peer)
@@ -238,9 +267,8 @@ class Leader(abc.ABC):
         if step.scheduler.assignments.duplicates:
             attempts = list_attempts(step, (item for item in numbers if item not in faults))
             self._count_dropped([batch for batch in attempts if batch.owner.peer != peer and batch.left == 1], now)
-        for run in runs.values() if runs else ():
-            step.scheduler.note_serving(peer, run.serving_s, run.seconds - run.stalled_s)
-        recorded = step.record(peer, numbers, values, seconds, faults, now)
+        costs = _sum_costs(numbers, seconds, faults, runs) if runs else NO_COSTS
+        recorded = step.record(peer, numbers, values, seconds, faults, now, costs)
         if len(recorded.fresh) + len(faults) == len(numbers):  # otherwise some are duplicates, which are dropped
             step.size = step.size.plus(size)
             self._unanswered = self._unanswered.plus(size)
@@ -437,6 +465,9 @@ class Leader(abc.ABC):
         """Describe a report for the ledger; None if it does not belong there."""
         return find_origin(step, peer, self._name_of(peer), worker, item)
 
+    def _on_recall(self, peer: PeerId, item: int, now: float) -> None:  # noqa: B027
+        """Report that an item has left a peer where it waited for files."""
+
     def _screen(
         self, peer: PeerId, numbers: Sequence[int], values: Sequence[Any], faults: dict[int, TaskFault]
     ) -> dict[int, TaskFault]:
@@ -486,3 +517,13 @@ class Leader(abc.ABC):
         effects = [] if self.stepped_down else self._effects[:]
         self._effects.clear()
         return effects
+
+
+def _sum_costs(
+    numbers: Sequence[int], seconds: Sequence[float], faults: Mapping[int, TaskFault], runs: Mapping[int, RunTime]
+) -> TaskCosts:
+    """Add up the costs of the runs that have not failed. A worker's figures may be anything."""
+    pairs = zip(numbers, seconds, strict=False)
+    counted = [(runs[number], task_s) for number, task_s in pairs if number in runs and number not in faults]
+    stalled_s = sum(max(0.0, min(task_s, run.stalled_s)) for run, task_s in counted)
+    return TaskCosts(stalled_s, sum(run.serving_s for run, _ in counted))

@@ -82,6 +82,8 @@ class StepOver(msgspec.Struct, frozen=True):
     items: list[Any] = []
     lengths: list[float] = []
     idle: list[PeerId] = []
+    program: str = ""
+    """See `StepRun.program`."""
     fingerprints: list[bytes] | None = None
     """Replaces `items` when the effect comes from a script process."""
 

@@ -108,7 +108,9 @@ class StreamLeader(Leader):
         name = self._activities[0].name if self._activities else ""
         self.script = ir.CompiledScript({}, [], "", name, offer)
         self.returned: list[Any] = []
-        self._config = STREAM_SCHEDULING.for_own_files() if settings.runs_programs else STREAM_SCHEDULING
+        self._has_files = settings.runs_programs
+        config = msgspec.structs.replace(STREAM_SCHEDULING, weighs_costs=settings.weighs_costs)
+        self._config = config.for_own_files() if self._has_files else config
         self._step = StepRun(
             next(numbers),
             (),
@@ -182,13 +184,13 @@ class StreamLeader(Leader):
 
     def note_own_files(self) -> None:
         """Make longer batches from now on: each call has turned out to use files of its own."""
-        self._config = self._config.for_own_files()
+        self._has_files, self._config = True, self._config.for_own_files()
         self._step.scheduler.configure(self._step.scheduler.config.for_own_files())
 
     @property
     def wanted(self) -> int:
         """How many items the caller must keep here to fill the batches of tasks with files; 0 for other tasks."""
-        if self._config is STREAM_SCHEDULING:
+        if not self._has_files:
             return 0
         return max(1, int(min(IN_FLIGHT_MAX, AHEAD_BATCHES * self._config.batch_s * self._step.scheduler.speed)))
 
@@ -246,6 +248,10 @@ class StreamLeader(Leader):
         # An item without a label is no run, but a query to a device's cache or the like.
         origin = super()._find_origin(step, peer, worker, item) if self.items.find_label(step, item) else None
         return origin and origin._replace(step=ALL_STREAMS)
+
+    def _on_recall(self, peer: PeerId, item: int, now: float) -> None:
+        note = f"run {self.shown_number(item)} waited for files on {self._name_of(peer)}; it is repeated"
+        self._notify(events.Traced(at=self.elapsed(now), text=note, line=0))
 
     def noted(self, peer: PeerId, note: str, now: float) -> list[Effect]:
         """Show the caller how a worker's environment progresses."""
@@ -413,6 +419,8 @@ class StreamLeader(Leader):
             if self._queue and room > 0:
                 items = [self._queue.popleft() for _ in range(min(room, len(self._queue)))]
                 self._allow_for_size(items)
+                unsent = 0 if self._closed else self._expected + self._uncounted - self._step.total
+                self._step.scheduler.expect_items(max(unsent, len(items) + len(self._queue)))
                 self._dispatcher.apply_effects(self._step, self._step.append(items, now), now)
                 self._report_soon(now)
             self._verify(now)

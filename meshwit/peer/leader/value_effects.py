@@ -275,6 +275,9 @@ def take_report(
     outputs = {item: rest for item, text in done.outputs.items() if (rest := text[done.told.get(item, 0) :])}
     for item, warnings in done.warnings.items():
         outputs[item] = outputs.get(item, "").removesuffix(as_output(warnings))
+    if void := leader.take_recalled(done.step, report.peer, read.numbers):
+        results = (each for each in map(ItemResult, read.numbers, read.values, read.seconds) if each.number not in void)
+        read = _as_reported(list(results), {item: fault for item, fault in read.faults.items() if item not in void})
     if step := leader.borrowing_step(done.step, report.peer):
         read = _verify(leader, codec, now, step, report, read, outputs)
         usable = set(read.numbers)
@@ -401,8 +404,8 @@ def call_inline(offer: Offer, effect: RunInline) -> Answer:
 
 def learn_from_step(codec: Codec, step: StepOver, speeds: PeerSpeeds, durations: ItemDurations) -> list[bytes] | None:
     """Store what a finished step showed of peers and items. Returns the fingerprints of its items."""
-    speeds.learn(step.activity, step.seen)
-    speeds.distrust(step.activity, step.idle)
+    speeds.learn(step.program or step.activity, step.seen)
+    speeds.distrust(step.program or step.activity, step.idle)
     prints = (step.fingerprints or fingerprints(codec, step.items)) if step.lengths else None
     if prints:
         durations.learn(step.activity, prints, step.lengths)

@@ -11,6 +11,7 @@ posterior mean of a normal model on logarithms, as in the scheduler), from step 
 
 from __future__ import annotations
 
+import hashlib
 import math
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
@@ -30,7 +31,14 @@ DRIFT: Final = 0.05
 IDLE_GROWTH, IDLE_VARIANCE = 2.0, 0.04
 """Multiplier and increment of an observation's variance per step without an item; it expires at the fifth."""
 ANY_FUNCTION: Final = "Python."
-"""Name prefix of activities that call arbitrary functions. One peer may have run fast ones and another slow ones."""
+"""Name prefix of activities that call arbitrary functions. Their speeds hold only for one run, and are not stored."""
+_PROGRAM_MARK: Final = "#"
+
+
+def name_program(activity: str, program: str) -> str:
+    """Return the name for the speeds at one of an activity's programs. It is a hash, since a command may be secret."""
+    digest = hashlib.blake2b(program.encode(errors="backslashreplace"), digest_size=8).hexdigest()
+    return f"{activity}{_PROGRAM_MARK}{digest}"
 
 
 class _SpeedEstimates(NamedTuple):
@@ -45,7 +53,7 @@ class _SpeedEstimates(NamedTuple):
 
 
 class PeerSpeeds:
-    """Estimated speeds of peers, by activity."""
+    """Estimated speeds of peers, by activity or by `name_program`."""
 
     def __init__(self, seen: Mapping[str, ObservedPace] | None = None) -> None:
         self._scores: dict[PeerId, float] = {}
@@ -57,7 +65,7 @@ class PeerSpeeds:
     @property
     def seen(self) -> Mapping[str, ObservedPace]:
         """The observations to store for the next time, by `peer activity`."""
-        return self._seen
+        return {key: each for key, each in self._seen.items() if f" {ANY_FUNCTION}" not in key}
 
     def remember(self, seen: Mapping[str, ObservedPace]) -> None:
         """Add observations stored earlier; newer ones stay, and impossible ones are left out."""
@@ -83,7 +91,7 @@ class PeerSpeeds:
         The length of its items is particular to the step, so only ratios between peers are learned; from a single peer,
         nothing.
         """
-        if activity.startswith(ANY_FUNCTION):
+        if activity.startswith(ANY_FUNCTION) and _PROGRAM_MARK not in activity:
             return
         found = {peer: each for peer, each in seen.items() if _can_be(each)}
         unit = self._unit(activity, found)
@@ -140,7 +148,8 @@ class PeerSpeeds:
 
     def _compute_estimates(self, activity: str) -> _SpeedEstimates:
         seen = self._observations_for(activity)
-        reported = {peer: each.get(activity, 0.0) for peer, each in self._benchmarks.items()}
+        benchmark = activity.partition(_PROGRAM_MARK)[0]
+        reported = {peer: each.get(benchmark, 0.0) for peer, each in self._benchmarks.items()}
         benchmarks = {peer: RatePrior(per_s, BENCHMARK_ERROR) for peer, per_s in reported.items() if per_s > 0}
         scores = {peer: RatePrior(score, SCORE_ERROR) for peer, score in self._scores.items() if score > 0}
         supposed = _in_units_of(seen, {**_in_units_of(benchmarks, scores), **benchmarks})

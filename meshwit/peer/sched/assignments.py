@@ -8,13 +8,16 @@ batches in progress are objects.
 
 from __future__ import annotations
 
+import math
 from array import array
+from collections import OrderedDict
 from collections.abc import Collection, Iterator, Sequence
 from enum import IntEnum
 from typing import Final
 
 from meshwit.model.ids import PeerId
 from meshwit.model.network_path import NetworkPath
+from meshwit.peer.sched.peer_costs import NO_STALL, PeerCosts
 from meshwit.peer.sched.rate_model import PeerRate
 
 _EVER: Final = float("-inf")
@@ -49,6 +52,7 @@ class Reason(IntEnum):
     HOME = 14
     RECALLED = 15
     TRIAL = 16
+    """This and `HOME` are found only in stored jobs."""
 
 
 class GivenBatch:
@@ -58,23 +62,28 @@ class GivenBatch:
         left: number of its unsettled items.
         left_work: their work.
         since: start of its present item: the start of the batch, then each report; NaN before the start.
-        asked: it was asked back, and the peer returned none of it.
-        ready_at: expected arrival of its data, if that must be moved.
-        recalled_by: the idle peer that gets it if it turns out not to have begun.
+        slot_at: when it got a slot, as far as the leader can tell; infinite until then.
+        sharers: the most batches, including this one, that have waited for the same link together.
+        stall: the latest report that its running task waits for files, which holds until `stalled_until`.
+        is_pinned: it must not be asked back, or was in vain.
+        ready_at: expected arrival of its inputs.
         twin: for a duplicate, the number of the original batch, and the other way round; -1 for none.
     """
 
     __slots__ = (
-        "asked",
         "given_at",
+        "is_pinned",
         "items",
         "left",
         "left_work",
         "number",
         "owner",
         "ready_at",
-        "recalled_by",
+        "sharers",
         "since",
+        "slot_at",
+        "stall",
+        "stalled_until",
         "started_at",
         "twin",
         "work",
@@ -88,15 +97,20 @@ class GivenBatch:
         self.left = len(items)
         self.given_at = now
         self.started_at = self.since = float("nan")
-        self.asked = False
+        self.slot_at = math.inf
+        self.sharers, self.stall, self.stalled_until = 1, NO_STALL, _EVER
+        self.is_pinned = False
         self.ready_at = _EVER
-        self.recalled_by: Holder | None = None
         self.twin = -1
 
     @property
     def started(self) -> bool:
         """True if the peer has reported its start."""
-        return self.started_at == self.started_at
+        return not math.isnan(self.started_at)
+
+    def is_waiting(self, now: float) -> bool:
+        """True if it waits for its inputs, or for its peer to start."""
+        return now < max(self.ready_at, self.stalled_until) or (self.slot_at <= now and not self.started)
 
 
 class Holder:
@@ -107,31 +121,21 @@ class Holder:
         queue: waiting batches by number, in order.
         frozen: it has been silent too long, and gets nothing.
         path: the link to it; None at the leader's site.
-        first_given_at, last_given_at: when it got its first and its latest batch.
-        result_at: when its latest result arrived.
-        is_starting: since then, it has returned a batch that it could not begin.
-        is_on_trial: since then, it has got an item only to measure its speed again.
-        return_s: how long its results take to arrive after their tasks have ended, as with large outputs.
-        is_burden: it gets items only on trial; see `start_costs`.
+        costs: what it costs besides the work of its tasks.
     """
 
     __slots__ = (
-        "first_given_at",
+        "_slotless",
+        "costs",
         "free_at",
         "frozen",
         "heard_at",
         "index",
-        "is_burden",
-        "is_on_trial",
-        "is_starting",
-        "last_given_at",
         "path",
         "peer",
         "queue",
         "rate",
         "reported",
-        "result_at",
-        "return_s",
         "running",
         "running_when_frozen",
         "slots",
@@ -142,23 +146,56 @@ class Holder:
         self.index = index
         self.slots = slots
         self.rate = rate
+        self.costs = PeerCosts()
         self.running: dict[int, GivenBatch] = {}
         self.queue: dict[int, GivenBatch] = {}
+        self._slotless: OrderedDict[int, GivenBatch] = OrderedDict()
         self.frozen = False
         self.running_when_frozen: list[int] = []
         self.path: NetworkPath | None = None
         self.reported = False
         self.heard_at = now
         self.free_at: list[float] | None = None
-        self.first_given_at, self.last_given_at = float("inf"), now
-        self.result_at = _EVER
-        self.return_s = 0.0
-        self.is_starting = self.is_on_trial = self.is_burden = False
+
+    @property
+    def held(self) -> int:
+        """The number of its batches."""
+        return len(self.running) + len(self.queue)
 
     @property
     def idle_slots(self) -> int:
         """The number of slots for which it has no batch."""
-        return 0 if self.frozen else max(0, self.slots - len(self.running) - len(self.queue))
+        return 0 if self.frozen else max(0, self.slots - self.held)
+
+    @property
+    def has_results(self) -> bool:
+        """True if it has finished an item, and so has started."""
+        return self.rate.whole.count > 0
+
+    def list_waiting(self, now: float) -> list[GivenBatch]:
+        """The batches that wait for their inputs, or for the peer to start."""
+        return [each for each in self.batches() if each.is_waiting(now)]
+
+    def add(self, batch: GivenBatch, now: float) -> None:
+        """Put a batch at the end of its queue."""
+        if not self.held:
+            self.heard_at = now
+            if not self.has_results and self.costs.starting_since is None:
+                self.costs.starting_since = now
+        self.queue[batch.number] = self._slotless[batch.number] = batch
+        self.fill_slots(now)
+
+    def remove(self, batch: GivenBatch, now: float) -> None:
+        """Forget a batch that has no items left."""
+        for batches in (self.running, self.queue, self._slotless):
+            batches.pop(batch.number, None)
+        self.fill_slots(now)
+
+    def fill_slots(self, now: float) -> None:
+        """Note that the oldest batches have the slots."""
+        while self._slotless and self.held - len(self._slotless) < self.slots:
+            self._slotless.popitem(last=False)[1].slot_at = now
+        self.costs.active_at, self.free_at = now, None
 
     def batches(self) -> list[GivenBatch]:
         """All its batches."""
@@ -229,11 +266,7 @@ class StepAssignments:
         self.batch_started.append(float("nan"))
         self.batch_expected.append(expected_s)
         self.batches[number] = batch
-        if not owner.batches():
-            owner.heard_at = now
-        owner.queue[number] = batch
-        owner.first_given_at, owner.last_given_at = min(owner.first_given_at, now), now
-        owner.free_at = None
+        owner.add(batch, now)
         if reason is Reason.DUPLICATE:
             for item in items:
                 self.duplicates[item] = number
@@ -260,7 +293,8 @@ class StepAssignments:
         if owner.queue.pop(batch.number, None) is None:
             return
         owner.running[batch.number] = batch
-        owner.free_at = None
+        owner.free_at = owner.costs.starting_since = None
+        owner.costs.begun_at = min(owner.costs.begun_at, now)
         batch.started_at = batch.since = self.batch_started[batch.number] = now
 
     def primary_of(self, item: int) -> int:
@@ -295,15 +329,14 @@ class StepAssignments:
             return None
         return self.batches.get(self.primary[item] if number == batch.number else number)
 
-    def release(self, batch: GivenBatch, count: int, work: float) -> None:
+    def release(self, batch: GivenBatch, count: int, work: float, now: float) -> None:
         """Remove items from a batch, given by their number and work; the batch ends with the last."""
         batch.left -= count
         batch.left_work = max(0.0, batch.left_work - work)
         batch.owner.free_at = None
         if batch.left == 0:
             del self.batches[batch.number]
-            batch.owner.running.pop(batch.number, None)
-            batch.owner.queue.pop(batch.number, None)
+            batch.owner.remove(batch, now)
 
     def unsettled_items(self, batch: GivenBatch) -> list[int]:
         """The unsettled items of a batch, in order."""

@@ -6,20 +6,18 @@ slot count allows (`Forecast.pass_s`), and `stragglers` then moves items that wo
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Sequence
 from typing import Final
 
-from meshwit.peer.sched.assignments import GivenBatch, Holder, ItemState, Reason, StepAssignments
+from meshwit.peer.sched.assignments import GivenBatch, Holder, Reason, StepAssignments
 from meshwit.peer.sched.batch_choice import BatchChoice
 from meshwit.peer.sched.effects import Assign, Effect
-from meshwit.peer.sched.forecast import Forecast
+from meshwit.peer.sched.forecast import BACKLOG_S, Forecast
+from meshwit.peer.sched.learning import expire_measurements
 from meshwit.peer.sched.locality_choice import LocalityChoice
-from meshwit.peer.sched.start_costs import StartCosts
 from meshwit.peer.sched.stragglers import Stragglers
 
-_RETURNS_MAX: Final = 3
-"""An item that was taken back this often stays with its next peer. Otherwise similar peers would pass it on for
-ever."""
 _LOOKS_PER_TASK: Final = 10
 _RUNS_S_MAX: Final = 5.0
 """Overdue tasks are checked less often, up to this interval."""
@@ -32,7 +30,6 @@ class BatchAssignment:
 
     Attributes:
         next_look: deadline for the next scan of all peers; infinite if none has capacity.
-        start_costs: set for a caller's stream.
     """
 
     def __init__(
@@ -43,99 +40,50 @@ class BatchAssignment:
         self._choice = placement
         self._near = placement if isinstance(placement, LocalityChoice) else None
         self._stragglers = rescue
-        self._returns: dict[int, int] = {}
         self._looked_at = float("-inf")
         self.next_look = float("inf")
-        self.start_costs: StartCosts | None = None
-
-    def start_trials(self, now: float) -> list[Effect]:
-        """Give an item to each idle peer whose speed should be measured again."""
-        effects: list[Effect] = []
-        for holder in self.start_costs.list_trials(now) if self.start_costs else ():
-            holder.is_on_trial = True
-            effects.append(self._pin_next(holder, Reason.TRIAL, now))
-        return effects
-
-    def pass_on_recalled(self, batch: GivenBatch, now: float) -> list[Effect]:
-        """Give a batch that came back unbegun to the peer that has recalled it, before its owner could get it again."""
-        batch.owner.is_starting = True
-        pending, taker = self._forecast.pending, batch.recalled_by
-        items = [item for item in batch.items if self._assignments.states[item] == ItemState.PENDING]
-        if not items or taker is None or taker not in self._forecast.working():
-            return []
-        for item in items:
-            pending.remove(item)
-        return [self.give(taker, items, pending.work_of(items), Reason.RECALLED, now)]
-
-    def record_returned(self, items: Sequence[int]) -> None:
-        """Note items that a peer returned on request."""
-        for item in items:
-            self._returns[item] = self._returns.get(item, 0) + 1
 
     def assign_to_reporter(self, holder: Holder, now: float) -> tuple[list[Effect], bool]:
         """Return more batches for a peer that just reported, and whether a scan of all peers is due."""
         forecast, placement = self._forecast, self._choice
-        if self.start_costs:
-            self.start_costs.review_burdens(now)
         forecast.update_totals(now)
         effects: list[Effect] = []
-        while forecast.pending.count and placement.has_room(holder):
+        while forecast.pending.count and placement.has_room(holder, now):
             given = self._next(holder, now)
             if given is None:
                 break
             effects.append(given)
         stuck = self._near is not None and not self._assignments.batches
-        due = now >= self._looked_at + forecast.pass_s and (
-            not forecast.pending.count or placement.has_room(holder) or self._stragglers.pairs or now >= self.next_look
-        )
+        has_cause = not forecast.pending.count or self._stragglers.pairs or now >= self.next_look
+        due = now >= self._looked_at + forecast.pass_s and (has_cause or placement.has_room(holder, now))
         return effects, bool(due or stuck)
 
     def assign_to_all(self, mean_work: float, now: float) -> list[Effect]:
-        """Assign batches to all peers with room, fastest first and one batch at a time; then move items that would end
-        too late.
+        """Assign batches to all peers with room, each to the one that would end it first; then move items that would
+        end too late.
 
         Args:
             mean_work: mean work of an item of this step.
             now: seconds.
         """
         forecast, placement = self._forecast, self._choice
-        if self.start_costs:
-            self.start_costs.review_burdens(now)
+        expire_measurements(forecast, mean_work, now)
         forecast.update_totals(now, force=True)
         self._looked_at = now
         self.next_look = float("inf")
         if not forecast.pending.count and (not self._assignments.batches or self._stragglers.idle):
             return []
-        effects: list[Effect] = []
-        while self.start_costs and (home := self.start_costs.choose_home(now)):
-            effects.append(self._pin_next(home, Reason.HOME, now))
-        holders = sorted(
-            (each for each in forecast.working() if placement.has_room(each)),
-            key=lambda each: forecast.pace_s(each) * mean_work + each.return_s,
-        )
-        turn = holders
-        while turn and forecast.pending.count:
-            gave, declined = [], 0
-            for holder in turn:
-                given = self._next(holder, now)
-                if given is None:
-                    declined += 1
-                    if declined >= placement.declines_max or not forecast.pending.count:
-                        break
-                    continue
-                effects.append(given)
-                if placement.has_room(holder):
-                    gave.append(holder)
-            turn = gave
+        holders = [each for each in forecast.working() if placement.has_room(each, now)]
+        effects = self._assign_by_end(holders, mean_work, now) if forecast.pending.count else []
         if self._near is not None and not self._assignments.batches and forecast.pending.count:
             # If every peer leaves the items to others, one of them must begin.
             found = self._near.at_least_one(forecast.working(), now)
             effects += [] if found is None else [self.give(*found, Reason.FETCHED, now)]
         if not forecast.pending.count and self._stragglers.idle:
             return effects
-        open_holders = [each for each in holders if placement.has_room(each)]
-        recalls = self.start_costs.recall(open_holders, now) if self.start_costs else []
-        effects += recalls or self._stragglers.look([each for each in open_holders if not each.is_starting], now)
+        holders.sort(key=lambda each: forecast.start_s(each, now) + forecast.turnaround_s(each, mean_work))
+        open_holders = [each for each in holders if placement.has_room(each, now)]
+        effects += self._stragglers.look(open_holders, now)
         if open_holders or self._stragglers.pairs:
             expected = forecast.pace_s(holders[0]) * mean_work if holders else 0.0
             runs = min(
@@ -143,6 +91,10 @@ class BatchAssignment:
             )
             often = max(expected, min(runs, _RUNS_S_MAX)) / _LOOKS_PER_TASK
             self.next_look = now + max(_LOOK_S_MIN, forecast.pass_s, often)
+        for each in forecast.working():  # time alone can give a peer room
+            if each.idle_slots and each not in open_holders:
+                wait_s = max(BACKLOG_S, forecast.link_s(each), forecast.serving_s(each)) / 2
+                self.next_look = min(self.next_look, now + max(forecast.pass_s, wait_s))
         return effects
 
     def give(self, holder: Holder, items: Sequence[int], work: float, reason: Reason, now: float) -> Assign:
@@ -150,9 +102,12 @@ class BatchAssignment:
         if self._assignments.primary_of(items[0]) >= 0 and reason not in _SECOND_ASSIGNMENTS:
             reason = Reason.AGAIN
         batch = self.book(holder, items, work, reason, now)
+        if link_s := self._forecast.link_s(holder):
+            batch.sharers = len(holder.list_waiting(now)) or 1
+            batch.ready_at = self._forecast.link_free_at(holder, now) + link_s * len(items)
+            self.next_look = min(self.next_look, now + BACKLOG_S / 2)
         if self._near is not None:
-            batch.ready_at = self._near.ready_at(holder, items, now)
-        batch.asked = bool(self._returns) and self._returns.get(items[0], 0) >= _RETURNS_MAX
+            batch.ready_at = max(batch.ready_at, self._near.ready_at(holder, items, now))
         return Assign(holder.peer, batch.number, items)
 
     def book(self, holder: Holder, items: Sequence[int], work: float, reason: Reason, now: float) -> GivenBatch:
@@ -160,12 +115,21 @@ class BatchAssignment:
         expected_s = work * self._forecast.pace_s(holder) if self._forecast.rates.measured else float("nan")
         return self._assignments.give(holder, items, work, reason, expected_s, now)
 
-    def _pin_next(self, holder: Holder, reason: Reason, now: float) -> Assign:
-        """Assign one item against the forecast, which therefore must not take it back."""
-        pending = self._forecast.pending
-        given = self.give(holder, *pending.take(pending.head, 1, 1), reason, now)
-        self._assignments.batches[given.batch].asked = True
-        return given
+    def _assign_by_end(self, holders: list[Holder], mean_work: float, now: float) -> list[Effect]:
+        forecast, placement = self._forecast, self._choice
+        turns = [(forecast.end_of(each, mean_work, now), each.index, each) for each in holders]
+        heapq.heapify(turns)
+        effects: list[Effect] = []
+        declined = 0
+        while turns and forecast.pending.count and declined < placement.declines_max:
+            holder = heapq.heappop(turns)[2]
+            if (given := self._next(holder, now)) is None:
+                declined += 1
+                continue
+            effects.append(given)
+            if placement.has_room(holder, now):
+                heapq.heappush(turns, (forecast.end_of(holder, mean_work, now), holder.index, holder))
+        return effects
 
     def _next(self, holder: Holder, now: float) -> Assign | None:
         found = self._choice.choose(holder, now)

@@ -42,16 +42,13 @@ class BatchChoice:
         self._shrinking = shrinking
         self._singly = singly
 
-    def has_room(self, holder: Holder) -> bool:
+    def has_room(self, holder: Holder, now: float) -> bool:
         """True if the peer may get another batch."""
-        if holder.frozen or holder.is_burden:
-            return False
-        return len(holder.running) + len(holder.queue) < self.ahead(holder) * holder.slots
+        has_slot = not holder.frozen and holder.held < self.ahead(holder) * holder.slots
+        return has_slot and self._forecast.pays(holder, now) and not self._forecast.is_link_full(holder, now)
 
     def ahead(self, holder: Holder) -> int:
         """Batches per slot of a peer: a running one, and usually a waiting one."""
-        if holder.path is not None and self._forecast.config.send_s and not self._forecast.rates.measured:
-            return 1  # large items would fill the uplink before it is known whether sending them pays
         return 2 if not self._singly and self._forecast.prefetches(holder) else 1
 
     def choose(self, holder: Holder, now: float) -> tuple[Sequence[int], float, Reason] | None:
@@ -63,27 +60,24 @@ class BatchChoice:
         forecast, pending = self._forecast, self._forecast.pending
         if not pending.count:
             return None
-        free = forecast.free_at(holder, now)[0]
-        pace = forecast.pace_s(holder)
         work, count_max = self._size(holder)
         if pending.estimated:
-            return self._choose_by_length(holder, free, pace, work, count_max, now)
+            return self._choose_by_length(holder, work, count_max, now)
         items = max(1, int(min(work, count_max, pending.count)))
-        free += holder.return_s
-        if not forecast.needed(holder, free + items * pace, now) and (
-            items == 1 or not forecast.needed(holder, free + pace, now)
-        ):
+        # Its own start-up does not count: an item lets it warm up, and is taken back if that takes too long.
+        if not any(forecast.needed(holder, forecast.end_if_ready(holder, size, now), now) for size in {1, items}):
             return None
         reason = Reason.SHARE if forecast.rates.measured else Reason.LEARNING
         return *pending.take(pending.head, items, count_max), reason
 
     def _choose_by_length(
-        self, holder: Holder, free: float, pace: float, work: float, count_max: int, now: float
+        self, holder: Holder, work: float, count_max: int, now: float
     ) -> tuple[Sequence[int], float, Reason] | None:
         forecast, pending = self._forecast, self._forecast.pending
         longest = pending.head_work()
-        end = free + longest * pace
-        others = forecast.speed - holder.slots / pace
+        free, end = forecast.free_at(holder, now)[0], forecast.end_if_ready(holder, longest, now)
+        pace = (end - free) / longest
+        others = forecast.speed - holder.slots / forecast.pace_s(holder)
         if others * (end - now) < pending.work:
             return *pending.take(pending.head, work, count_max), Reason.LONGEST
         step_end = forecast.end(now)
@@ -103,7 +97,7 @@ class BatchChoice:
         if self._singly:
             return 0.0, 1
         if not forecast.rates.measured:
-            if holder.path is not None and config.send_s:
+            if config.send_s:
                 return float("inf"), 1
             first = forecast.pending.count // (_FIRST_BATCHES * max(1, forecast.slots))
             return float("inf"), max(1, min(first, config.batch_items_max))

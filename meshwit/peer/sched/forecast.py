@@ -1,26 +1,43 @@
-"""Forecasts when slots become free and when the step will end, from rates and reports."""
+"""Forecasts when an item would end on each peer. Every decision of where a task runs compares these ends.
+
+An item ends once a slot is free, the peer has started, the data has arrived, the work is done and the result has
+returned. `rate_model` estimates the work, and `peer_costs` measures the rest. The caller's device, `home`, is what the
+job would have without a mesh. So the forecast for any other peer errs on the late side, by as much as it is uncertain.
+"""
 
 from __future__ import annotations
 
 import heapq
+import math
 from collections.abc import Iterable
 from typing import Final
 
-from meshwit.model.outsiders import is_outsider
 from meshwit.peer.sched.assignments import GivenBatch, Holder
-from meshwit.peer.sched.config import LINK_BYTES_PER_S, SchedulerConfig
+from meshwit.peer.sched.config import LINK_BYTES_PER_S, SERVED_BYTES_PER_S, SLOW_LINK_BYTES_PER_S, SchedulerConfig
 from meshwit.peer.sched.pending import Pending
 from meshwit.peer.sched.rate_model import RateModel
 
+ASSUMED_TASK_S: Final = 5.0
+"""The length of a task before any has ended or run for longer. It only says how much a start-up weighs."""
+ASSUMED_START_S: Final = 0.5
+"""The start-up of a peer that has not had a task yet."""
+START_RATIO: Final = 10.0
+"""A start-up is expected to go on for this many times as long as it has lasted, since a few take minutes.
+
+So an idle slot waits for a starting peer for at most a tenth of a task.
+"""
+CAUTION: Final = 0.7
+"""The standard errors by which other peers count as slower. If higher, an equally fast peer gets no second round."""
+LONG_ITEM_SIGMAS: Final = 1.5
+"""A peer that is slower than `home` must end even an item in time that is this many standard deviations long."""
+BACKLOG_S: Final = 0.25
+"""The inputs that may wait for one link, in its seconds. If lower, it pauses between the leader's decisions."""
+_SENT_TOGETHER_MIN: Final = 2
 _PREFETCH: Final = 200
 _PREFETCH_ROUND_TRIPS: Final = 20
 _SMALL_MESH_SLOTS: Final = 16
 _SUM_S: Final = 0.01
 _PASS_S_PER_SLOT: Final = 5e-5
-RETURN_S_MIN: Final = 0.05
-"""A result that is less late than this shows a busy device rather than a transfer."""
-PATIENCE_S: Final = 5.0
-"""Time without any result after which idle peers get items although others seem to be quicker."""
 
 
 class Forecast:
@@ -28,8 +45,10 @@ class Forecast:
 
     Attributes:
         holders: the peers, in the order in which they joined.
+        home: the caller's device, if it takes part and `SchedulerConfig.weighs_costs`.
         slots: slots of all peers that are not frozen.
         speed: their work per second.
+        unsent: the number of items that the caller has announced, and not sent yet.
         moves: it includes the time to move data.
     """
 
@@ -40,126 +59,223 @@ class Forecast:
         self.rates = rates
         self.pending = pending
         self.holders: list[Holder] = []
-        self.slots = 0
+        self.home: Holder | None = None
+        self.slots = self.unsent = 0
         self.speed = 0.0
         self._item_work = pending.work / pending.count if pending.count else 1.0
+        self._assumed_scale = 1.0
         self._summed_at = float("-inf")
         self._end = (float("-inf"), 0.0)
-
-    @property
-    def delay_s(self) -> float:
-        """Seconds from a decision to the start of a task; 0 until paces are calibrated in seconds."""
-        return self.config.delay_s if self.rates.measured else 0.0
 
     @property
     def pass_s(self) -> float:
         """Minimum interval between scans of all peers; grows with the mesh."""
         return 0.0 if self.slots <= _SMALL_MESH_SLOTS else self.slots * _PASS_S_PER_SLOT
 
+    def working(self) -> Iterable[Holder]:
+        """Peers that are not frozen and have slots."""
+        return (each for each in self.holders if each.slots and not each.frozen)
+
     def update_totals(self, now: float, *, force: bool = False) -> None:
-        """Update `slots` and `speed`."""
+        """Update `slots` and `speed`, and what is assumed about items."""
         if force or now > self._summed_at + max(self.pass_s, _SUM_S):
             self._summed_at = now
-            working = [each for each in self.holders if not each.frozen]
+            if self.pending.count and self.pending.work > 0:
+                self._item_work = self.pending.work / self.pending.count
+            if not self.rates.measured:
+                self._assume_scale(now)
+            working = list(self.working())
             self.slots = sum(each.slots for each in working)
-            self.speed = sum(each.slots / self.pace_s(each) for each in working if not each.is_burden)
+            self.speed = sum(each.slots / self.pace_s(each) for each in working if self.pays(each, now))
+
+    def _assume_scale(self, now: float) -> None:
+        """Convert paces to seconds although only their ratios are known. A running task shows a least length."""
+        if reference := self.home or min(self.holders, key=lambda each: each.rate.median_s, default=None):
+            running = self.home.running.values() if self.home else ()
+            task_s = max([ASSUMED_TASK_S, *(now - batch.since for batch in running)])
+            self._assumed_scale = task_s / (self._item_work * self.rates.pace_s(reference.rate))
+            for holder in self.holders:
+                holder.free_at = None
+
+    # --- the terms ----------------------------------------------------------------------------------------------
+
+    def work_pace_s(self, holder: Holder) -> float:
+        """Seconds per unit of work on one slot, without any waiting."""
+        pace_s = self.rates.pace_s(holder.rate)
+        return pace_s if self.rates.measured else pace_s * self._assumed_scale
+
+    def link_s(self, holder: Holder) -> float:
+        """Seconds for which the inputs of one item occupy the link to a peer."""
+        if holder is self.home or not (self.config.send_s and (self.config.weighs_costs or holder.path)):
+            return 0.0
+        return self.config.send_s * self.slowdown(holder) if holder.costs.link_s is None else holder.costs.link_s
 
     def pace_s(self, holder: Holder) -> float:
-        """Seconds per unit of work on one slot. At another site, the link may supply the slots more slowly."""
-        pace_s = holder.rate.median_s * self.rates.mean_factor
-        if holder.path is None or not self.rates.measured:
-            return pace_s
-        if self.pending.count and self.pending.work > 0:
-            self._item_work = self.pending.work / self.pending.count
-        return max(pace_s, holder.slots * self.config.send_s * self.slowdown(holder) / self._item_work)
+        """Seconds per unit of work on one slot, which the link may supply more slowly than it works."""
+        return max(self.work_pace_s(holder), holder.slots * self.link_s(holder) / self._item_work)
 
     def slowdown(self, holder: Holder) -> float:
-        """How many times longer data takes to reach a peer than on a local link."""
+        """How many times longer data takes to reach a peer than `LINK_BYTES_PER_S` assumes."""
         return 1.0 if holder.path is None else max(1.0, LINK_BYTES_PER_S / holder.path.bytes_per_s)
 
     def round_trip_s(self, holder: Holder) -> float:
-        """The round trip that a peer at another site adds to `delay_s`."""
-        return holder.path.round_trip_s if holder.path is not None and self.rates.measured else 0.0
+        """The round trip that a peer at another site adds to `SchedulerConfig.delay_s`."""
+        return 0.0 if holder.path is None else holder.path.round_trip_s
 
     def moving_s(self, holder: Holder, items: Iterable[int]) -> float:
         """Seconds to move the missing data of these items to a peer; 0 if nothing is known about data."""
         return 0.0
 
+    def start_s(self, holder: Holder, now: float) -> float:
+        """Seconds until a peer is ready."""
+        if not self.config.weighs_costs:
+            return 0.0
+        assumed_s = 0.0 if holder is self.home or holder.has_results or holder.running else ASSUMED_START_S
+        since = holder.costs.starting_since
+        return assumed_s if since is None else max(assumed_s, START_RATIO * (now - since))
+
+    def return_s(self, holder: Holder) -> float:
+        """Seconds from the end of a task until its result has arrived. At first, it counts as large as its inputs."""
+        return self.link_s(holder) if holder.costs.return_s is None else holder.costs.return_s
+
+    def serving_s(self, holder: Holder) -> float:
+        """The processor time that the caller's device spends on the data of an item that runs on a peer."""
+        return max(holder.costs.serving_s, self.config.item_bytes / SERVED_BYTES_PER_S)
+
+    def pays(self, holder: Holder, now: float) -> bool:
+        """False if serving an item to a peer would take the caller's device longer than running it."""
+        home, serving_s = self.home, self.serving_s(holder)
+        if (
+            home is None
+            or home is holder
+            or home.frozen
+            or not home.slots
+            or serving_s < self._item_work * self.pace_s(home)
+        ):
+            return True
+        # Its tasks may hang.
+        return serving_s < min(
+            (self.remaining_s(batch, now) / batch.left for batch in home.running.values()), default=0
+        )
+
+    def task_s(self, holder: Holder, work: float) -> float:
+        """Seconds that further work would take on a peer, on the late side."""
+        pace_s = self.work_pace_s(holder)
+        if self.home is None or holder is self.home:
+            return work * pace_s
+        # A long item would take long anywhere, so only the difference is a risk.
+        excess = 0.0 if self.pending.estimated else self.rates.excess_of(LONG_ITEM_SIGMAS) * self._item_work
+        risk_s = excess * max(0.0, pace_s - self.work_pace_s(self.home))
+        return work * pace_s * math.exp(CAUTION * self.rates.error_of(holder.rate)) + risk_s
+
+    # --- slots and links ----------------------------------------------------------------------------------------
+
+    def inputs_at(self, batch: GivenBatch, now: float) -> float:
+        """Time at which a batch will have its software and its inputs. Late inputs take as long again."""
+        if now < batch.stalled_until:
+            return now + batch.stall.waited_s * (START_RATIO if batch.stall.is_startup else 1.0)
+        if not batch.started and batch.slot_at < now and self.link_s(batch.owner):
+            return max(batch.ready_at, 2 * now - batch.slot_at)
+        return batch.ready_at
+
+    def link_free_at(self, holder: Holder, now: float) -> float:
+        """Time at which the inputs that are on their way to a peer will have arrived."""
+        return max([now, *(self.inputs_at(batch, now) for batch in holder.batches())]) if self.link_s(holder) else now
+
+    def is_link_full(self, holder: Holder, now: float) -> bool:
+        """True if further inputs would only delay those that are on their way, and commit more to a slow link."""
+        if not (link_s := self.link_s(holder)):
+            return False
+        if holder.costs.link_s is None:
+            link_s = max(link_s, self.config.item_bytes / SLOW_LINK_BYTES_PER_S)
+        waiting = holder.list_waiting(now)
+        backlog_s = link_s * sum(batch.left for batch in waiting)
+        return len(waiting) >= _SENT_TOGETHER_MIN and backlog_s >= BACKLOG_S + self.round_trip_s(holder)
+
     def prefetches(self, holder: Holder) -> bool:
         """True if tasks are so short that waiting for the next costs more than placing it early."""
+        if not holder.has_results and self.home not in (None, holder):
+            return False  # it is not known yet whether it helps
         if not self.rates.measured or not self.pending.count:
             return True
-        task_s = self.pace_s(holder) * self.pending.work / self.pending.count
-        wait_s = self.round_trip_s(holder) + holder.return_s
-        return task_s < _PREFETCH * self.config.delay_s + _PREFETCH_ROUND_TRIPS * wait_s
-
-    def note_return(self, batch: GivenBatch | None, task_s: float, now: float) -> None:
-        """Learn from the result of a single task how long results travel. A first one also includes start-up."""
-        if batch is None or not batch.started or len(batch.items) > 1 or is_outsider(batch.owner.peer):
-            return
-        if (holder := batch.owner).rate.whole.count >= holder.slots:
-            late_s = now - batch.since - task_s - self.round_trip_s(holder)
-            holder.return_s = late_s if late_s > RETURN_S_MIN else 0.0
-
-    def working(self) -> Iterable[Holder]:
-        """Peers that are not frozen and have slots."""
-        return (each for each in self.holders if each.slots and not each.frozen)
+        wait_s = self.round_trip_s(holder) + self.return_s(holder)
+        return self.pace_s(holder) * self._item_work < _PREFETCH * self.config.delay_s + _PREFETCH_ROUND_TRIPS * wait_s
 
     def remaining_s(self, batch: GivenBatch, now: float) -> float:
         """Remaining seconds of a batch, without batches that wait before it."""
-        pace = self.pace_s(batch.owner)
-        if not batch.started:
-            return batch.left_work * pace
-        elapsed = max(0.0, now - batch.since)
-        if not self.rates.measured:
-            # Paces are not in seconds yet. After a while without results, estimates from earlier, shorter runs are
-            # unreliable, and idle peers would wait needlessly.
-            return batch.left_work * pace if elapsed < PATIENCE_S else max(batch.left_work * pace, elapsed)
+        holder, waiting_s = batch.owner, max(0.0, self.inputs_at(batch, now) - now)
+        pace = self.work_pace_s(holder)
+        if not batch.started or not self.rates.measured:
+            return waiting_s + batch.left_work * pace
+        elapsed = max(0.0, now - batch.since - batch.stall.waited_s)
         if batch.left == 1:
-            return max(0.0, self.rates.expected_s(batch.owner.rate, batch.left_work, elapsed) - elapsed)
+            return waiting_s + max(0.0, self.rates.expected_s(holder.rate, batch.left_work, elapsed) - elapsed)
         ahead = batch.left_work * pace - elapsed
         return ahead if ahead > 0 else pace * batch.left_work / batch.left / 2 - ahead
 
     def free_at(self, holder: Holder, now: float) -> list[float]:
-        """Times at which the slots of a peer become free, as a heap; empty without slots."""
+        """Times at which the slots of a peer become free if it is ready, as a heap; empty without slots."""
         cached = holder.free_at
         if cached is not None and self.pass_s and cached and cached[0] > now:
             return cached
-        running = [now + self.remaining_s(batch, now) for batch in holder.running.values()]
-        idle = holder.slots - len(running)
-        if idle > 0:
-            running += [now + self.delay_s + self.round_trip_s(holder)] * idle
-            heapq.heapify(running)
-        else:
-            running = sorted(running)[-holder.slots :] if holder.slots else []
-        if running and holder.queue:
-            pace = self.pace_s(holder)
-            for batch in holder.queue.values():
-                begin = running[0] if running[0] > batch.ready_at else batch.ready_at
-                heapq.heapreplace(running, begin + batch.left_work * pace)
-        holder.free_at = running
-        return running
+        times = self._list_slot_times(holder, now)
+        if len(times) > holder.slots:
+            times = sorted(times)[-holder.slots :] if holder.slots else []
+        if times and holder.queue:
+            self._run_queue(holder, times, now)
+        holder.free_at = times
+        return times
 
     def queued_ends(self, holder: Holder, now: float) -> list[tuple[float, GivenBatch]]:
         """Expected end of each waiting batch, in order."""
+        if not (times := self._list_slot_times(holder, now)):
+            return [(math.inf, batch) for batch in holder.queue.values()]
+        late_s = self.start_s(holder, now) + self.return_s(holder)
+        ends = self._run_queue(holder, times, now)
+        return [(end + late_s, batch) for end, batch in zip(ends, holder.queue.values(), strict=True)]
+
+    def _list_slot_times(self, holder: Holder, now: float) -> list[float]:
         times = [now + self.remaining_s(batch, now) for batch in holder.running.values()]
-        times += [now + self.delay_s + self.round_trip_s(holder)] * max(0, holder.slots - len(times))
-        if not times:
-            return [(float("inf"), batch) for batch in holder.queue.values()]
+        times += [now + self.config.delay_s + self.round_trip_s(holder)] * max(0, holder.slots - len(times))
         heapq.heapify(times)
-        pace = self.pace_s(holder)
-        ends = []
+        return times
+
+    def _run_queue(self, holder: Holder, times: list[float], now: float) -> list[float]:
+        """Advance a heap of slots past the waiting batches, and return the ends of those."""
+        pace, ends = self.work_pace_s(holder), []
         for batch in holder.queue.values():
-            end = max(times[0], batch.ready_at) + batch.left_work * pace
-            heapq.heapreplace(times, end)
-            ends.append((end + holder.return_s, batch))
+            ends.append(max(times[0], self.inputs_at(batch, now)) + batch.left_work * pace)
+            heapq.heapreplace(times, ends[-1])
         return ends
+
+    # --- ends ---------------------------------------------------------------------------------------------------
+
+    def end_of(self, holder: Holder, work: float, now: float) -> float:
+        """Time at which a peer would end this much work, if it got it now."""
+        return self.end_if_ready(holder, work, now) + self.start_s(holder, now)
+
+    def end_if_ready(self, holder: Holder, work: float, now: float) -> float:
+        """Like `end_of`, without the peer's start-up."""
+        return max(self.free_at(holder, now)[0], self.link_free_at(holder, now)) + self.turnaround_s(holder, work)
+
+    def turnaround_s(self, holder: Holder, work: float) -> float:
+        """Seconds from when a slot and the link are free for this much work until the leader has its result."""
+        sending_s = self.link_s(holder) * (1 if self.pending.estimated else work)
+        return sending_s + self.task_s(holder, work) + self.return_s(holder)
+
+    def soonest_elsewhere(self, holder: Holder, work: float, now: float) -> float:
+        """The earliest `end_of` of the other peers."""
+        return min((self.end_of(each, work, now) for each in self.working() if each is not holder), default=math.inf)
 
     def end(self, now: float) -> float:
         """Time at which all would end if pending work could be divided freely over the slots as they become free."""
         if self.pass_s and now < self._end[0] + self.pass_s:
             return self._end[1]
-        entries = sorted((time, 1 / self.pace_s(each)) for each in self.working() for time in self.free_at(each, now))
+        entries = sorted(
+            (time + self.start_s(each, now), 1 / self.pace_s(each))
+            for each in self.working()
+            for time in self.free_at(each, now)
+        )
         speed, level, volume = 0.0, float("inf"), self.pending.work
         for time, rate in entries:
             if time >= level:
@@ -170,32 +286,27 @@ class Forecast:
         self._end = (now, level)
         return level
 
-    def soonest_elsewhere(self, holder: Holder, work: float, now: float) -> float:
-        """Earliest time at which another peer could finish a task of this much work, if it got it now."""
-        return min(
-            (self.free_at(each, now)[0] + work * self.pace_s(each) for each in self.working() if each is not holder),
-            default=float("inf"),
-        )
+    def needed(self, holder: Holder, end: float, now: float, *, more: int = 0) -> bool:
+        """True if the other peers could not finish all items that are left, and `more`, before `end`.
 
-    def needed(self, holder: Holder, end: float, now: float) -> bool:
-        """True if the other peers could not finish all pending items by `end`, when this peer would finish its next
-        one.
-
-        For equal items this gives the best assignment: item n goes to the n-th earliest end (list scheduling by
-        earliest completion, Graham 1966).
+        A peer gets an item if that holds for the item's end there. For equal items this gives the best assignment: item
+        n goes to the n-th earliest end (list scheduling by earliest completion, Graham 1966).
         """
-        others = self.speed - holder.slots / self.pace_s(holder)
-        if others * (end - now) < self.pending.work:
+        wanted = self.pending.count + self.unsent + more
+        if (self.speed - holder.slots / self.pace_s(holder)) * (end - now) < wanted * self._item_work:
             return True
-        mean = self.pending.work / self.pending.count
-        wanted = self.pending.count
         for other in self.working():
-            if other is holder or other.is_burden:
-                continue
-            task_s = mean * self.pace_s(other)
-            for free in self.free_at(other, now):
-                if (time := free + other.return_s) + task_s < end:
-                    wanted -= int((end - time) / task_s - 1e-9)
+            if other is not holder and self.pays(other, now):
+                wanted -= self._count_items_by(other, end, now)
             if wanted <= 0:
                 return False
         return True
+
+    def _count_items_by(self, holder: Holder, end: float, now: float) -> int:
+        """The number of further items that a peer could finish before `end`."""
+        task_s, link_s = self.task_s(holder, self._item_work), self.link_s(holder)
+        last_begin = end - self.start_s(holder, now) - self.turnaround_s(holder, self._item_work) - 1e-9
+        count = sum(1 + int((last_begin - free) / task_s) for free in self.free_at(holder, now) if free < last_begin)
+        if count and link_s:
+            return max(0, min(count, 1 + math.floor((last_begin - self.link_free_at(holder, now)) / link_s)))
+        return count

@@ -1,10 +1,10 @@
 """The scheduler of one Grid step: which item runs where, so that every machine finishes at the same moment.
 
 Theory of operation. Items are pending until a peer with room gets a batch of them: `batch_assignment` chooses the peer,
-`batch_choice` the items. Reports give the rate of each peer (`rate_model`), and rates a forecast of when each slot is
-free (`forecast`). `stragglers` takes back, duplicates or moves items that would end too late by that forecast, and
-takes all items from a silent peer. `assignments` records who has which item and decides nothing. The three strategies
-differ in `batch_choice` alone:
+`batch_choice` the items. From reports, `learning` measures the pace and the costs of each peer, and `forecast` says
+when an item would end there. `stragglers` takes back, duplicates or moves items that would end too late by that
+forecast, and takes all items from a silent peer. `assignments` records who has which item and decides nothing. The
+three strategies differ in `batch_choice` alone:
 
 - **Balanced** gives each peer its share by rate at once (`initial_shares`); what turns out wrong is taken back later.
 - **Queued** gives batches of equal length, one ahead for each slot.
@@ -33,11 +33,23 @@ from meshwit.peer.sched.effects import Assign, Drop, Effect, Share, StepDone, Ta
 from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.initial_shares import assign_opening_batches, shares
 from meshwit.peer.sched.item_reports import ItemReports
+from meshwit.peer.sched.learning import (
+    NO_COSTS,
+    TaskCosts,
+    expire_measurements,
+    has_only_first_tasks,
+    learn_begin,
+    learn_costs,
+    learn_pace,
+    learn_return,
+    learn_stall,
+)
 from meshwit.peer.sched.locality_choice import LocalityChoice, take_local_batches
+from meshwit.peer.sched.peer_costs import Stall
 from meshwit.peer.sched.pending import Pending
 from meshwit.peer.sched.rate_model import ObservedPace, RateModel, RatePrior
-from meshwit.peer.sched.start_costs import StartCosts
 from meshwit.peer.sched.stragglers import Stragglers
+from meshwit.peer.sched.warm_ups import WarmUps
 
 if TYPE_CHECKING:
     import numpy as np
@@ -66,7 +78,7 @@ _WORDS: Final = {
     Reason.REQUEUED: "a person requeued it",
     Reason.ADOPTED: "it already had the item when this leader took over",
     Reason.HOME: "the caller's device had a free slot, and no other peer was clearly faster",
-    Reason.RECALLED: "it was idle, and the item had still not begun on its first peer",
+    Reason.RECALLED: "it would end the item sooner than its first peer, where it waited for files",
     Reason.TRIAL: "it had been idle, and its speed is measured again",
 }
 
@@ -136,6 +148,7 @@ class GridScheduler:
         self._stragglers = Stragglers(self._forecast, self.assignments, once=once, has_side_effects=has_side_effects)
         self._reports = ItemReports(self._forecast, self.assignments, self._stragglers)
         self._assignment = BatchAssignment(self._forecast, self.assignments, placement, self._stragglers)
+        self._warm_ups = WarmUps(self._forecast, self.assignments)
         self._stragglers.total_work = self._pending.work
         self._holders: dict[PeerId, Holder] = {}
         self._silence_at = float("-inf")
@@ -163,14 +176,9 @@ class GridScheduler:
         """Treat the items as having side effects from now on."""
         self._stragglers.has_side_effects = True
 
-    def count_start_costs(self, home: PeerId) -> None:
-        """Apply the rules of `start_costs`, for a stream whose caller is on this device."""
-        self._assignment.start_costs = StartCosts(self._forecast, self.assignments, home)
-
-    def note_serving(self, peer: PeerId, serving_s: float, work_s: float) -> None:
-        """Note what the files of a task have cost the caller's device, and how long the task itself has worked."""
-        if self._assignment.start_costs and (holder := self._holders.get(peer)):
-            self._assignment.start_costs.note_serving(holder, serving_s, work_s)
+    def expect_items(self, count: int) -> None:
+        """Note how many more items the caller is going to append."""
+        self._forecast.unsent = count
 
     def expect_silence(self, seconds: float) -> None:
         """Allow for workers that send nothing for this long."""
@@ -203,8 +211,9 @@ class GridScheduler:
         """Add items; they need estimates exactly if the first ones had them. Raises ValueError otherwise."""
         if (works is None) != (self._works is None) and self._count:
             raise ValueError("either all items of a step have estimates of their work, or none")
-        if self._assignment.start_costs and not self.assignments.unsettled:
-            self._assignment.start_costs.note_drained(now)
+        if not self.assignments.unsettled:
+            expire_measurements(self._forecast, self._mean_work, now, is_new_round=True)
+        self._forecast.unsent = max(0, self._forecast.unsent - count)
         start = self._count
         self._count += count
         self.assignments.extend(count)
@@ -215,11 +224,11 @@ class GridScheduler:
             self._works = more if self._works is None else np.concatenate((self._works, more))
             self._pending = self._forecast.pending = Pending(self._works, self._count, self.assignments.free())
         self._stragglers.total_work += float(count) if works is None else float(sum(works))
-        return self._assignment.start_trials(now) + self._scan_all_peers(now)
+        return self._scan_all_peers(now)
 
     def close(self, now: float) -> list[Effect]:
         """End the input: no more items will come."""
-        self._complete = True
+        self._complete, self._forecast.unsent = True, 0
         return self._end()
 
     def adopt(self, peer: PeerId, items: Sequence[int], begun: bool, now: float) -> int | None:
@@ -243,14 +252,23 @@ class GridScheduler:
         return batch.number
 
     def peer_joined(
-        self, peer: PeerId, slots: int, prior: RatePrior, now: float, path: NetworkPath | None = None
+        self,
+        peer: PeerId,
+        slots: int,
+        prior: RatePrior,
+        now: float,
+        path: NetworkPath | None = None,
+        *,
+        is_home: bool = False,
     ) -> list[Effect]:
-        """A peer offers slots for this step."""
+        """A peer offers slots for this step. `is_home` marks the leader's device, which has the items' data."""
         effects = self.peer_left(peer, now) if peer in self._holders else []
         holder = self.assignments.join(peer, slots, self._rates.add(prior), now)
         holder.path = path
         self._holders[peer] = holder
         self._forecast.holders.append(holder)
+        if is_home and self.config.weighs_costs:
+            self._forecast.home = holder
         return effects + self._scan_all_peers(now)
 
     def path_changed(self, peer: PeerId, path: NetworkPath | None) -> None:
@@ -264,7 +282,7 @@ class GridScheduler:
         if holder is None or (holder.slots == slots and slots):
             return []  # a peer without slots may still hold adopted batches
         holder.slots = slots
-        holder.free_at = None
+        holder.fill_slots(now)
         effects: list[Effect] = []
         if slots == 0:
             effects = self._give_back_queue(holder)
@@ -281,8 +299,8 @@ class GridScheduler:
             del abandoned[item]
         self._forecast.holders.remove(holder)
         self._rates.remove(holder.rate)
-        if self._assignment.start_costs:
-            self._assignment.start_costs.forget(holder)
+        if holder is self._forecast.home:
+            self._forecast.home = None
         return effects + self._scan_all_peers(now)
 
     def heard(self, peer: PeerId, now: float) -> list[Effect]:
@@ -299,10 +317,16 @@ class GridScheduler:
         if holder is None or given is None or given.owner is not holder:
             return []
         woke = self._note_activity(holder, now)
+        was_link_full = self._forecast.is_link_full(holder, now)
+        learn_begin(self._forecast, given, now)
         self.assignments.begun(given, now)
-        return self._scan_all_peers(now) if woke else []
+        if woke:
+            return self._scan_all_peers(now)
+        return self._effects_after_report(holder, now) if was_link_full else []
 
-    def finished(self, peer: PeerId, items: Sequence[int], seconds: Sequence[float], now: float) -> list[Effect]:
+    def finished(
+        self, peer: PeerId, items: Sequence[int], seconds: Sequence[float], now: float, costs: TaskCosts = NO_COSTS
+    ) -> list[Effect]:
         """A peer has finished items; `seconds` is the time that each took there."""
         holder = self._holders.get(peer)
         if holder is None or self._done:
@@ -310,8 +334,8 @@ class GridScheduler:
             return []
         self._note_activity(holder, now)
         effects: list[Effect] = []
-        if len(items) == 1:
-            self._forecast.note_return(self.assignments.run_of(items[0], peer), sum(seconds), now)
+        if len(items) and (batch := self.assignments.run_of(items[0], peer)):
+            learn_costs(self._forecast, batch, seconds, costs, now)
         fresh = self._reports.settle(holder, items, ItemState.FINISHED, now, effects)
         if len(fresh) == len(items):
             taken: Sequence[float] = seconds
@@ -320,11 +344,23 @@ class GridScheduler:
             taken = [seconds[index[item]] for item in fresh]
         if fresh:
             self._stragglers.longest_s = max(self._stragglers.longest_s, max(taken, default=0.0))
-            holder.result_at, holder.is_starting = now, False
-            if self._assignment.start_costs:
-                self._assignment.start_costs.note_results(holder, taken)
-            self._rates.observe(holder.rate, taken, self._pending.works_of(fresh))
+            holder.costs.starting_since = None
+            learn_pace(self._forecast, holder, costs.deduct_from(taken), self._pending.works_of(fresh))
         return self._spare_first_tasks(effects, now) + self._effects_after_report(holder, now)
+
+    def stalled(self, peer: PeerId, item: int, stall: Stall, now: float) -> list[Effect] | None:
+        """A running item waits for files. Returns None if it should go on; otherwise its worker must end it."""
+        batch = self.assignments.run_of(item, peer) if self.assignments.is_held_by(item, peer) else None
+        if batch is None or self._done:
+            return None
+        holder = batch.owner
+        learn_stall(self._forecast, batch, stall, now)
+        if (taker := self._stragglers.choose_restart(batch, now)) is None:
+            return None
+        if stall.is_startup:
+            holder.costs.starting_since = now - stall.waited_s
+        self._reports.put_back(holder, [item], now)
+        return self._give_to_other(item, self._holders.keys() - {taker.peer}, Reason.RECALLED, now)
 
     def failed(self, peer: PeerId, items: Sequence[int], again: bool, now: float) -> list[Effect]:
         """Items failed on a peer. With `again` they are retried, otherwise set aside."""
@@ -375,8 +411,10 @@ class GridScheduler:
         other = min(others, key=lambda each: each.held_work * self._forecast.pace_s(each) / each.slots)
         self._pending.remove(item)
         given = self._assignment.give(other, [item], self._pending.work_of((item,)), reason, now)
-        # A failed item stays there, since its first peer may be free. So does a requeued one that can start at once.
-        self.assignments.batches[given.batch].asked = reason is Reason.ELSEWHERE or len(other.running) < other.slots
+        # The item stays there, since its first peer may be free. A requeued one stays only if it can start at once.
+        self.assignments.batches[given.batch].is_pinned = (
+            reason is not Reason.REQUEUED or len(other.running) < other.slots
+        )
         return [given]
 
     def is_overdue(self, batch: GivenBatch, now: float) -> bool:
@@ -385,7 +423,7 @@ class GridScheduler:
 
     def room_for_repeats(self, unfit: Collection[PeerId], avoided: Collection[PeerId]) -> tuple[PeerId, int] | None:
         """The peer that should `repeat` items next, and how many; None while all have enough waiting."""
-        forecast, work = self._forecast, self._stragglers.total_work / max(1, self._count - self._known)
+        forecast, work = self._forecast, self._mean_work
 
         def rank(holder: Holder) -> tuple[bool, float]:
             return holder.peer in avoided, (holder.held_work / holder.slots + work) * forecast.pace_s(holder)
@@ -401,7 +439,7 @@ class GridScheduler:
         self._done = False
         self.assignments.reopen(items)
         batch = self._assignment.book(self._holders[peer], items, self._pending.work_of(items), Reason.REPEATED, now)
-        batch.asked = True
+        batch.is_pinned = True
         return [Assign(peer, batch.number, items)]
 
     def observed_s(self, peer: PeerId, items: Sequence[int], claimed: Sequence[float], now: float) -> list[float]:
@@ -429,24 +467,17 @@ class GridScheduler:
         return batch is not None and self.assignments.other_run(item, batch) is not None
 
     def on_taken_back(self, peer: PeerId, items: Sequence[int], now: float) -> list[Effect]:
-        """Handle the unstarted items that a peer returns after `TakeBack`.
-
-        If it returns nothing from a batch, that batch is not requested again: a peer that cannot split running work
-        would be asked forever.
-        """
+        """Handle the unstarted items that a peer returns after `TakeBack`."""
         holder = self._holders.get(peer)
         if holder is None or self._done:
             return []
         self._note_activity(holder, now)
-        before = {batch: batch.left for batch in holder.batches() if batch.asked}
-        recalled = [batch for batch in holder.batches() if batch.recalled_by and batch.items[0] in items]
+        self._stragglers.note_answer(holder, items)
+        for batch in holder.batches():
+            if batch.slot_at < now and batch.items[0] in items:
+                learn_return(self._forecast, batch, now)
         self._reports.put_back(holder, items, now)
-        self._assignment.record_returned(items)
-        for batch, left in before.items():
-            self._stragglers.asked.discard(batch.number)
-            batch.asked = batch.left == left
-        effects = [effect for batch in recalled for effect in self._assignment.pass_on_recalled(batch, now)]
-        return effects + self._scan_all_peers(now)
+        return self._scan_all_peers(now)
 
     def set_aside(self, items: Sequence[int], now: float) -> list[Effect]:
         """Give up items, wherever they are: they do not run again, and no result of them is accepted."""
@@ -479,15 +510,13 @@ class GridScheduler:
                 self._forecast.update_totals(now, force=True)
         if self._stragglers.pairs:
             effects += self._spare_first_tasks(self._stragglers.limit_waste(now), now)
-        if self._assignment.start_costs:
-            effects += self._assignment.start_costs.take_due_drops(now)
-        return effects + self._scan_all_peers(now)
+        return effects + self._warm_ups.take_due_drops(now) + self._scan_all_peers(now)
 
     def next_deadline(self) -> float | None:
         """Latest time for the next `tick`; None while nothing is in progress."""
         if self._done or not self._started:
             return None
-        due = self._assignment.start_costs.next_drop_at if self._assignment.start_costs else math.inf
+        due = self._warm_ups.next_drop_at
         if self.assignments.batches:
             return min(due, self._assignment.next_look, self._silence_at)
         return due if due < math.inf else None
@@ -533,8 +562,8 @@ class GridScheduler:
 
     def seen(self) -> dict[PeerId, ObservedPace]:
         """Like `rates`, but based only on finished items. It is stored for later steps."""
-        costs = self._assignment.start_costs
-        holders = filter(costs.has_shown_speed, self._forecast.holders) if costs else self._forecast.holders
+        forecast = self._forecast  # later steps find the software loaded
+        holders = (each for each in forecast.holders if forecast.home in (None, each) or not has_only_first_tasks(each))
         found = {each.peer: self._rates.seen(each.rate) for each in holders}
         return {peer: each for peer, each in found.items() if each is not None}
 
@@ -565,7 +594,7 @@ class GridScheduler:
     def _give_back_queue(self, holder: Holder) -> list[Effect]:
         items: list[int] = []
         for batch in holder.queue.values():
-            batch.asked = True
+            batch.is_pinned = True
             self._stragglers.asked.add(batch.number)
             items += self.assignments.unsettled_items(batch)
         return [TakeBack(holder.peer, items)] if items else []
@@ -582,15 +611,17 @@ class GridScheduler:
         ended = self._end()
         if ended or not self._started or self._done:
             return ended
-        mean_work = self._stragglers.total_work / max(1, self._count - self._known)
-        return self._spare_first_tasks(self._assignment.assign_to_all(mean_work, now), now)
+        return self._spare_first_tasks(self._assignment.assign_to_all(self._mean_work, now), now)
+
+    @property
+    def _mean_work(self) -> float:
+        return self._stragglers.total_work / max(1, self._count - self._known)
 
     def _spare_first_tasks(self, effects: list[Effect], now: float) -> list[Effect]:
-        """Apply the warm-up rule of `start_costs`. The only drops among the effects must be those of losing runs."""
-        costs = self._assignment.start_costs
-        if costs is None or self._stragglers.has_side_effects:
+        """Apply `warm_ups`. The only drops among the effects must be those of losing runs."""
+        if self._complete or self._stragglers.has_side_effects or self._forecast.home is None:
             return effects
-        return costs.spare_first_tasks(effects, now)
+        return self._warm_ups.spare_first_tasks(effects, now)
 
     def _end(self) -> list[Effect]:
         if self._done or not self._complete or self.assignments.unsettled or not self._started:
@@ -625,5 +656,5 @@ def _describe_assignment(assignments: StepAssignments, number: int) -> str:
     reason = Reason(assignments.batch_reason[number])
     peer = assignments.peers[assignments.batch_peer[number]]
     expected = assignments.batch_expected[number]
-    length = f", expected to take {expected:.3g} s" if expected == expected else ""
+    length = f", expected to take {expected:.3g} s" if not math.isnan(expected) else ""
     return f"given to {peer} in batch {number}{length}: {_WORDS[reason]}"

@@ -36,7 +36,7 @@ class ItemReports:
             if not whole.started:
                 assignments.begun(whole, now)
             whole.since = now
-            assignments.release(whole, len(items), self._forecast.pending.work_of(items))
+            assignments.release(whole, len(items), self._forecast.pending.work_of(items), now)
             if whole.left == 0:
                 self._stragglers.forget(whole)
             assignments.settle(items, state)
@@ -65,7 +65,7 @@ class ItemReports:
             if not batch.started:
                 assignments.begun(batch, now)
             batch.since = now
-            assignments.release(batch, 1, work)
+            assignments.release(batch, 1, work, now)
             if batch.left == 0:
                 self._stragglers.forget(batch)
             if assignments.abandoned:
@@ -97,7 +97,7 @@ class ItemReports:
                 if item in assignments.duplicates:
                     self._stragglers.lose(batch, [item], self._forecast.pending.work_of((item,)), now)
                     continue
-                assignments.release(batch, 1, self._forecast.pending.work_of((item,)))
+                assignments.release(batch, 1, self._forecast.pending.work_of((item,)), now)
                 if batch.left == 0:
                     self.overtaken += self._stragglers.run_work(batch, now)
                     self._stragglers.forget(batch)
@@ -124,7 +124,7 @@ class ItemReports:
                     drops.setdefault(copy.owner.peer, []).append(item)
                 batch = assignments.batches[assignments.primary[item]]
                 drops.setdefault(batch.owner.peer, []).append(item)
-                assignments.release(batch, 1, work)
+                assignments.release(batch, 1, work, now)
                 if batch.left == 0:
                     rescue.forget(batch)
             given_up.append(item)
@@ -146,7 +146,7 @@ class ItemReports:
             if item in assignments.duplicates:
                 self._stragglers.lose(batch, [item], work, now)
                 continue
-            assignments.release(batch, 1, work)
+            assignments.release(batch, 1, work, now)
             if batch.left == 0:
                 self._stragglers.forget(batch)
             assignments.states[item] = ItemState.PENDING

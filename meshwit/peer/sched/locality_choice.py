@@ -78,7 +78,7 @@ class LocalityChoice(BatchChoice):
         ends = [
             (self._begin(holder, [item], now) + self._forecast.pace_s(holder), holder.index, holder)
             for holder in holders
-            if self.has_room(holder)
+            if self.has_room(holder, now)
         ]
         return None if not ends else (min(ends)[2], *self._groups.take_positions([position]))
 

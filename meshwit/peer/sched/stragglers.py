@@ -1,19 +1,16 @@
 """Corrects assignments that would delay the step: items are taken back, run a second time, moved, or withdrawn from a
 silent peer.
 
-- **Take-back.** If a peer will be idle and nothing is pending, batches that others have not begun, and would end later
-  than this peer, are asked back.
+- **Take-back.** Items that have not begun are asked back if the forecast says that a peer with room would end them
+  sooner. Only the worker knows whether an item has really begun, and returns it only if not. So nothing runs twice.
+- **Stalls.** A worker reports a command that mostly waits for files. It starts again on the caller's device if it would
+  otherwise end after all other items.
 - **Backup tasks.** An idle peer runs a second copy of the task that would end last, if it is expected to end earlier
   there (Dean and Ghemawat, MapReduce, 2004, section 3.6; with unknown lengths and speeds, replication: Cirne,
   Brasileiro, Paranhos et al. 2007). There is at most one copy, on the fastest idle peer, chosen by expected ends as in
   LATE (Zaharia et al. 2008).
 - **Moving.** If a second run would waste too much, the first is dropped instead, provided that it has done little (task
-  assignment by guessing size: Harchol-Balter 2002). Doing so earlier, on suspicion, was tried and rejected: over 350
-  seeds of 100 lognormal tasks with sigma 1.5 the mean makespan was 1.25 of the bound with it and 1.21 without, over 200
-  other seeds the same (1.26 and 1.27). Planning with all of the allowed waste, not four fifths, and moving from a gain
-  of 1.1 on, was rejected too: over 600 seeds the mean fell from 1.23 to 1.21, but waste exceeded its limit in some
-  steps. So was moving by expected cost while items are pending (400 seeds: 1.23 to 1.29, against 1.23). The limit
-  itself makes the long tail: without it the mean is 1.16 and the worst 1.9, not 4.3, for a mean waste of 6 %.
+  assignment by guessing size: Harchol-Balter 2002). Moving tasks earlier does not shorten simulated jobs.
 - **Waste** is the work of losing runs. The waste so far plus the possible waste, which is the lesser run of each pair,
   stays below 5 % of the step's estimated work. Before it would exceed that, the lesser run of a pair is dropped.
 - **Overdue tasks.** In a small step, a single second run exceeds that limit. A task that takes several times as long as
@@ -25,23 +22,35 @@ silent peer.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Final
+import heapq
+import math
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
 
 from meshwit.model.outsiders import is_outsider
 from meshwit.peer.sched.assignments import GivenBatch, Holder, ItemState, Reason, StepAssignments
 from meshwit.peer.sched.config import LOST_S, PATIENCE_MAX_S
 from meshwit.peer.sched.effects import Assign, Drop, Effect, Lost, TakeBack
-from meshwit.peer.sched.forecast import Forecast
+from meshwit.peer.sched.forecast import START_RATIO, Forecast
 
 OVERDUE_FACTOR: Final = 3.0
 """Lower repeats tasks that are merely long; higher waits longer for a hung one."""
+_RETURNS_MAX: Final = 3
+"""An item that was taken back this often moves only to an idle peer. Otherwise similar peers would pass it on for
+ever."""
 _OPENERS_MAX: Final = 16
 _FAILURES_MAX: Final = 4
 _MARGIN: Final = 0.05
 _CAUTION: Final = 0.8
 """Share of the allowed waste that is planned with, since work is estimated, and wrongly if lengths are unknown."""
 _MOVE_GAIN: Final = 1.3
+
+
+class _Candidate(NamedTuple):
+    end: float
+    batch: GivenBatch
+    items: list[int]
 
 
 class Stragglers:
@@ -51,6 +60,7 @@ class Stragglers:
         wasted: work of losing runs, in units of work.
         total_work: work of the step.
         longest_s: the duration of the longest finished task.
+        asked: the numbers of the batches that were asked back, until their peers answer.
         pairs: the second runs that count as waste, by number.
         once: nothing runs a second time: no duplicates, no moving, and items of a lost peer are set aside.
         duplicates_overdue: False keeps overdue tasks within the limit on waste too.
@@ -68,6 +78,7 @@ class Stragglers:
         self.total_work = self.longest_s = 0.0
         self.pairs: dict[int, GivenBatch] = {}
         self.asked: set[int] = set()
+        self._returns: Counter[int] = Counter()
 
     @property
     def idle(self) -> bool:
@@ -90,59 +101,144 @@ class Stragglers:
     def look(self, open_holders: list[Holder], now: float) -> list[Effect]:
         """Take back or duplicate items that would end too late, for peers with room, fastest first."""
         forecast = self._forecast
-        if self.once or not forecast.rates.measured or not open_holders:
+        if self.once:
             return []
-        if forecast.pending.count:
-            return []
-        effects = self._take_back(open_holders, now)
-        if not effects and not self.asked and not self.has_side_effects:
-            idle = [each for each in open_holders if not each.queue and len(each.running) < each.slots]
-            effects = self._duplicate(idle, now)
+        idle = [each for each in open_holders if each.idle_slots]
+        ready = [each for each in idle if self._is_ready(each)]
+        effects = self._take_back(ready, self._list_unbegun(now), now, idle_only=True) if ready else []
+        if effects or forecast.pending.count:
+            return effects or self._take_back_late(now)
+        effects = self._take_back(open_holders, self._list_waiting(now), now) if open_holders else []
+        if not effects and not self.asked and not self.has_side_effects and forecast.rates.measured:
+            effects = self._duplicate([each for each in idle if not each.queue], now)
         return effects
 
-    def _take_back(self, open_holders: list[Holder], now: float) -> list[Effect]:
-        forecast = self._forecast
-        takers = open_holders[:_OPENERS_MAX]
-        free = [forecast.free_at(each, now)[0] + each.return_s for each in takers]
-        wanted: dict[int, tuple[Holder, list[int]]] = {}
-        failures = 0
-        for end, batch, items in sorted(self._recallable_items(now), key=lambda late: (-late[0], -late[1].number)):
-            work = forecast.pending.work_of(items)
-            sooner, best = min(
-                (free[number] + forecast.moving_s(taker, items) + work * forecast.pace_s(taker), number)
-                for number, taker in enumerate(takers)
-            )
-            sooner = max(sooner, now + len(items) * forecast.config.send_s + work * forecast.pace_s(takers[best]))
-            if sooner + forecast.delay_s + _MARGIN * (sooner - now) >= end:
-                failures += 1
-                if failures >= _FAILURES_MAX:
-                    break
-                continue
-            free[best] = sooner
-            batch.asked = True
-            self.asked.add(batch.number)
-            wanted.setdefault(batch.owner.index, (batch.owner, []))[1].extend(items)
-        return [TakeBack(holder.peer, items) for holder, items in wanted.values()]
+    def note_answer(self, holder: Holder, items: Sequence[int]) -> None:
+        """Note the items that a peer has returned on request. Call this before they become pending.
 
-    def _recallable_items(self, now: float) -> Iterable[tuple[float, GivenBatch, list[int]]]:
-        """Items that could be recalled: waiting batches, and the second half of running ones."""
+        A batch of which it has kept all is not asked for again: a peer that cannot split running work would be asked
+        forever.
+        """
+        self._returns.update(items)
+        returned = set(items)
+        for batch in holder.batches():
+            is_returned = not returned.isdisjoint(batch.items)
+            if batch.is_pinned:
+                self.asked.discard(batch.number)
+                batch.is_pinned = not is_returned
+
+    def _take_back(
+        self, takers: list[Holder], candidates: Iterable[_Candidate], now: float, *, idle_only: bool = False
+    ) -> list[Effect]:
+        """Ask for the candidates that a taker would end sooner, the latest first."""
+        forecast, takers = self._forecast, takers[:_OPENERS_MAX]
+        slots = [[time + forecast.start_s(each, now) for time in forecast.free_at(each, now)] for each in takers]
+        links = [forecast.link_free_at(each, now) for each in takers]
+        room = sum(each.idle_slots for each in takers) - len(self.asked) if idle_only else math.inf
+        wanted, failures = [], 0
+        for end, batch, items in sorted(candidates, key=lambda late: (-late.end, -late.batch.number)):
+            if failures >= _FAILURES_MAX or room <= 0:
+                break
+            work = forecast.pending.work_of(items)
+            ends = (
+                (max(slots[place][0], links[place]) + self._find_cost_s(taker, items, work), place)
+                for place, taker in enumerate(takers)
+                if taker is not batch.owner
+            )
+            sooner, best = min(ends, default=(math.inf, 0))
+            if sooner + forecast.config.delay_s + _MARGIN * (sooner - now) >= end:
+                failures += 1
+                continue
+            heapq.heapreplace(slots[best], sooner)
+            links[best] += len(items) * forecast.link_s(takers[best])
+            room -= 1
+            wanted.append((batch, items))
+        return self._ask_for(wanted)
+
+    def _find_cost_s(self, taker: Holder, items: list[int], work: float) -> float:
+        return self._forecast.moving_s(taker, items) + self._forecast.turnaround_s(taker, work)
+
+    def _take_back_late(self, now: float) -> list[Effect]:
+        """Ask for the batches that still wait for their inputs, if they would end after all pending items."""
+        forecast, wanted = self._forecast, []
+        for holder in forecast.working() if forecast.home else ():
+            batches = [each for each in holder.queue.values() if self._may_move(each) and each.slot_at < now]
+            for batch in batches if holder is not forecast.home else ():
+                end = max(now, forecast.inputs_at(batch, now)) + forecast.task_s(holder, batch.left_work)
+                if not forecast.needed(holder, end + forecast.return_s(holder), now, more=batch.left):
+                    wanted.append((batch, self._assignments.unsettled_items(batch)))
+        return self._ask_for(wanted)
+
+    def _ask_for(self, wanted: Iterable[tuple[GivenBatch, list[int]]]) -> list[Effect]:
+        by_holder: dict[Holder, list[int]] = {}
+        for batch, items in wanted:
+            batch.is_pinned = True
+            self.asked.add(batch.number)
+            by_holder.setdefault(batch.owner, []).extend(items)
+        return [TakeBack(holder.peer, items) for holder, items in by_holder.items()]
+
+    def _may_move(self, batch: GivenBatch) -> bool:
+        return not batch.is_pinned and batch.twin < 0 and self._returns[batch.items[0]] < _RETURNS_MAX
+
+    def _list_unbegun(self, now: float) -> Iterable[_Candidate]:
+        """Batches that have a slot, and yet no result. A worker may report one as begun while it is still loading."""
+        forecast = self._forecast
+        for holder in forecast.working() if forecast.config.weighs_costs else ():
+            for batch in () if is_outsider(holder.peer) else holder.batches()[: holder.slots]:
+                if not batch.is_pinned and batch.twin < 0 and batch.left == len(batch.items):
+                    length_s = batch.work * forecast.work_pace_s(holder)
+                    late_s = (
+                        now
+                        - max(batch.slot_at, batch.ready_at)
+                        - (length_s if holder.has_results and batch.started else 0.0)
+                    )
+                    if late_s > 0:
+                        yield _Candidate(now + START_RATIO * late_s + length_s, batch, list(batch.items))
+
+    def _list_waiting(self, now: float) -> Iterable[_Candidate]:
+        """Waiting batches, and the second half of running ones."""
         forecast, assignments = self._forecast, self._assignments
         for holder in forecast.working():
             for end, batch in forecast.queued_ends(holder, now):
-                if not batch.asked and batch.twin < 0:
-                    yield end, batch, assignments.unsettled_items(batch)
-            if not holder.queue:
+                if self._may_move(batch):
+                    yield _Candidate(end, batch, assignments.unsettled_items(batch))
+            if not holder.queue and forecast.rates.measured:
                 for batch in holder.running.values():
                     remaining = forecast.remaining_s(batch, now) if batch.left > 1 else 0.0
-                    if not batch.asked and batch.twin < 0 and remaining > 2 * forecast.config.batch_min_s:
+                    if self._may_move(batch) and remaining > 2 * forecast.config.batch_min_s:
                         left = assignments.unsettled_items(batch)
-                        yield now + remaining, batch, left[(len(left) + 1) // 2 :]
+                        yield _Candidate(now + remaining, batch, left[(len(left) + 1) // 2 :])
+
+    def choose_restart(self, batch: GivenBatch, now: float) -> Holder | None:
+        """Return the peer on which the stalled task of a batch should start again; None if it should go on."""
+        forecast, holder, work = self._forecast, batch.owner, batch.left_work / batch.left
+        if self.once or forecast.home is None or batch.twin >= 0:
+            return None
+        forecast.update_totals(now)
+        # A start-up goes on in the background while other items are pending.
+        begin = now if batch.stall.is_startup and forecast.pending.count else forecast.inputs_at(batch, now)
+        end = begin + forecast.task_s(holder, work) + forecast.return_s(holder)
+        if forecast.needed(holder, end, now, more=1):
+            return None
+        # Each further attempt repeats what the command does besides writing files, so the third is at home.
+        is_repeat = self._assignments.batch_reason[batch.number] == Reason.RECALLED
+        takers = (
+            (forecast.end_of(each, work, now), each.index, each)
+            for each in forecast.working()
+            if each is not holder and self._is_ready(each) and forecast.pays(each, now)
+            if each is forecast.home or not is_repeat
+        )
+        sooner, _, taker = min(takers, default=(end, 0, holder))
+        return taker if sooner < end and forecast.needed(taker, sooner, now, more=1) else None
+
+    def _is_ready(self, holder: Holder) -> bool:
+        return holder is self._forecast.home or (holder.has_results and not is_outsider(holder.peer))
 
     def _restart(self, taker: Holder, batch: GivenBatch, moving: float, now: float) -> list[Effect]:
         assignments, work = self._assignments, batch.left_work
         items = assignments.unsettled_items(batch)
         self.wasted += self.run_work(batch, now)
-        assignments.release(batch, batch.left, work)
+        assignments.release(batch, batch.left, work, now)
         self.forget(batch)
         length = moving + work * self._forecast.pace_s(taker)
         moved = assignments.give(taker, items, work, Reason.MOVED, length, now)
@@ -184,11 +280,11 @@ class Stragglers:
         if batch.left == 1:
             length = forecast.rates.elsewhere_s(taker.rate, batch.owner.rate, batch.left_work, elapsed)
         moving = forecast.moving_s(taker, self._assignments.unsettled_items(batch)) if forecast.moves else 0.0
-        moving += batch.left * forecast.config.send_s
-        sooner = max(now, forecast.free_at(taker, now)[0]) + moving + length
+        moving += batch.left * forecast.link_s(taker)
+        sooner = max(now, forecast.free_at(taker, now)[0]) + forecast.start_s(taker, now) + moving + length
         # A lender that stalls must keep its item until the verifier has noticed, and leaves it out.
         is_overdue = self.duplicates_overdue and self.is_overdue(batch, now) and not is_outsider(batch.owner.peer)
-        if not is_overdue and sooner + 2 * forecast.delay_s + _MARGIN * length >= end:
+        if not is_overdue and sooner + 2 * forecast.config.delay_s + _MARGIN * length >= end:
             return []
         room = self._bound() - self.wasted - self.minimum_waste(now)
         lost = elapsed / owner_pace
@@ -248,7 +344,7 @@ class Stragglers:
             assignments.earlier.setdefault(item, []).append(batch.number)
             if copy != batch.number:
                 assignments.primary[item] = copy
-        assignments.release(batch, len(items), work)
+        assignments.release(batch, len(items), work, now)
         if batch.left == 0:
             self.forget(batch)
 
@@ -296,7 +392,7 @@ class Stragglers:
         With `once` all its items are set aside instead: they are assigned singly, so it may have begun each of them.
         """
         if self.once:
-            return self._set_aside_of(holder, gone=gone)
+            return self._set_aside_of(holder, now, gone=gone)
         assignments, pending = self._assignments, self._forecast.pending
         waiting: list[int] = []
         lost: list[int] = []
@@ -312,7 +408,7 @@ class Stragglers:
                 self.lose(batch, twice, pending.work_of(twice), now, wasted=False)
                 items = [item for item in items if assignments.primary[item] == batch.number and batch.left]
             if items:
-                assignments.release(batch, len(items), batch.left_work)
+                assignments.release(batch, len(items), batch.left_work, now)
                 self.forget(batch)
                 for item in items:
                     assignments.states[item] = ItemState.PENDING
@@ -325,12 +421,12 @@ class Stragglers:
         lost += holder.running_when_frozen if holder.frozen else []
         return [Lost(holder.peer, lost, final=False)] if lost else []
 
-    def _set_aside_of(self, holder: Holder, *, gone: bool) -> list[Effect]:
+    def _set_aside_of(self, holder: Holder, now: float, *, gone: bool) -> list[Effect]:
         assignments = self._assignments
         lost: list[int] = []
         for batch in holder.batches():
             items = assignments.unsettled_items(batch)
-            assignments.release(batch, batch.left, batch.left_work)
+            assignments.release(batch, batch.left, batch.left_work, now)
             self.forget(batch)
             assignments.settle(items, ItemState.ASIDE)
             lost += items

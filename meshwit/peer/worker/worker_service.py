@@ -53,7 +53,6 @@ from meshwit.peer.worker import effects as do
 from meshwit.peer.worker.file_view_fallback import StepViews
 from meshwit.peer.worker.hosted_step import HostedStep
 from meshwit.peer.worker.output_streaming import EarlyOutputs
-from meshwit.peer.worker.slot_reservations import SlotReservations
 from meshwit.peer.worker.step_admission import LeaderStanding, StepAdmission, StepRefusedError, TaskSetup
 from meshwit.peer.worker.step_environments import StepEnvironments
 from meshwit.peer.worker.step_templates import StepTemplates
@@ -137,7 +136,6 @@ class WorkerService:
         self._is_own = is_own
         self.host.slot_grants.resources.supply = supply
         self.pools = PoolSet(pool)
-        self.reservations = SlotReservations()
         self.environments = StepEnvironments(self._spawn, self._announce, self._refuse)
         self._views = StepViews(lambda *refusal: self._loop.call_soon(self._refuse, *refusal), self._notify_caller)
         self._pool_options = pool_options or {}
@@ -240,13 +238,6 @@ class WorkerService:
             led_here=led_here,
             own_link=led_here and ticket.full_access and ticket.device == self._me,
         )
-
-    def count_idle_slots(self, leader: PeerId, step: int) -> int:
-        """Return how many more tasks of a leader's step this device could start at once."""
-        hosted, pool = self.host.find(leader, step), self.pools.shared
-        if hosted is None or hosted.granted <= 0 or not isinstance(pool, WorkerPool):
-            return 0
-        return max(0, min(pool.free_slots, self.host.free_slots) - len(hosted.queue))
 
     def _uses_view(self, leader: PeerId, opened: OpenStep) -> bool:
         """Whether the tasks of a caller see its files in a view. On the leader's device, only a named map needs one."""
@@ -645,7 +636,6 @@ class WorkerService:
         numbers = effect.batch.items.numbers
         self._left[effect.number] = len(numbers)
         self._step_of[effect.number] = effect.step
-        self.reservations.note_batch()
         self._views.note_batch(effect.step, effect.number)
         items = EncodedItems(effect.batch.header, effect.buffers, len(numbers))
         batch = TaskBatch(effect.step, effect.number, items, numbers, effect.gpus, effect.batch.blobs)

@@ -63,7 +63,6 @@ class RunCourse(NamedTuple):
         may_view: it may run in a file view.
         may_share_software: its view may use the device's software mount, where reads are not observed.
         was_in_view: its discarded attempt was, so any change can conflict with its next one.
-        is_recalled: it has moved to the caller's device only because that was idle.
         has_company: although its place is `ALONE`, other runs have gone on.
         may_restore: its result may come from the run cache.
         suspects_cleaner: an attempt was discarded for that reason. If the next deletes old files too, they count.
@@ -78,7 +77,6 @@ class RunCourse(NamedTuple):
     replaceable: frozenset[bytes] = frozenset()
     cause: str = ""
     may_view: bool = True
-    is_recalled: bool = False
     was_in_view: bool = False
     has_company: bool = False
     may_restore: bool = True
@@ -163,8 +161,7 @@ class RepeatPolicy:
                 return None
         stays = course.stays + 1 if place is course.place else 0
         course = course._replace(place=place, stays=stays, cause=discard.detail)
-        if discard.reason is not DiscardReason.RECALLED:  # the repeat must rule out the mount as the cause
-            course = course._replace(may_share_software=False)
+        course = course._replace(may_share_software=False)  # the repeat must rule out the mount as the cause
         if discard.reason is DiscardReason.UNSENT:
             return course._replace(extra=course.extra | set(discard.paths))
         if discard.reason is DiscardReason.CONFLICT:
@@ -173,8 +170,6 @@ class RepeatPolicy:
         if discard.reason is DiscardReason.CLEANED:
             return course._replace(suspects_cleaner=True)
         is_suspect = discard.reason in (DiscardReason.FAILURE, *_OF_DEVICE) and not attempt.is_home
-        if discard.reason is DiscardReason.RECALLED:
-            return course._replace(is_recalled=True)
         return course._replace(suspect=device) if is_suspect else course
 
     def _choose_place(self, course: RunCourse, discard: Discard, attempt: Attempt) -> RunPlace:
@@ -225,7 +220,7 @@ class RepeatPolicy:
         # Only updates keep conflicting. Validation accepts the other uses of a file once it knows them.
         if place is RunPlace.ALONE and not any(self.file_uses.get(path) is FileUse.UPDATE for path in course.contested):
             place = self.start.place
-        if place is RunPlace.HOME and (course.suspect or course.is_recalled):  # a matter of that device or input
+        if place is RunPlace.HOME and course.suspect:  # a matter of that device or input
             place = self.start.place
         self._needed[place] += 1
         count = self._needed[place]

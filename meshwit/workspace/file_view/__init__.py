@@ -9,7 +9,7 @@ Theory of operation. A task's root folder is a FUSE mount, which `mounted_view` 
    `queries` through both peers to `exports`, and finds the contents among the cached `blocks`.
 
 When the task ends, `layer_changes` turns the layer into entries. They go to `workspace.commits` with the observations.
-`view_or_copy` decides which devices use a view, and `task_recall` when a task that waits for files is given back.
+`view_or_copy` decides which devices use a view, and `stalls` when a task that waits for files is reported.
 `batches` lets short tasks share their queries and commits.
 
 Invariants:

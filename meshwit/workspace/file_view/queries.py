@@ -103,7 +103,6 @@ class ExaminePaths(msgspec.Struct, frozen=True, tag=1):
     """Asks for the status of paths, and of all entries of `folder` unless it has more than `entries_max`.
 
     Attributes:
-        reserves_slot: if the answer has `is_home_idle`, the task is given back, and that slot is offered to no other.
         expected: those of the `paths` that are the own files of the batch's tasks; see `path_forecast`.
         wants_contents: the answer should bring the small ones of those that will be read.
     """
@@ -111,7 +110,6 @@ class ExaminePaths(msgspec.Struct, frozen=True, tag=1):
     paths: list[bytes]
     folder: bytes = b""
     entries_max: int = 0
-    reserves_slot: bool = False
     expected: dict[bytes, ExpectedUse] = {}
     wants_contents: bool = False
 
@@ -222,6 +220,18 @@ class ReadOutput(msgspec.Struct, frozen=True, tag=11):
     size: int
 
 
+class ReportStall(msgspec.Struct, frozen=True, tag=12):
+    """Reports that the task of a worker process waits for files. The fault `RECALLED` in the answer ends its attempt.
+
+    Attributes:
+        is_startup: they are software.
+    """
+
+    process: int
+    waited_s: float
+    is_startup: bool
+
+
 ViewQuery: TypeAlias = (
     DescribeCaller
     | ExaminePaths
@@ -235,6 +245,7 @@ ViewQuery: TypeAlias = (
     | ReadInBulk
     | CommitGroup
     | ReadOutput
+    | ReportStall
 )
 
 
@@ -246,7 +257,7 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
         statuses: None for an absent path, or an errno.
         is_complete: they include all entries of the folder.
         suggested: blocks that this device will probably need.
-        is_home_idle: the caller's device could start a task of the job at once.
+        wants_stalls: the leader answers `ReportStall`, which earlier releases do not know.
         was_queued: it had to wait behind blocks that were on their way to this device.
         has_bulk_reads: the leader answers `ReadInBulk`, which earlier releases do not know.
         contents, referrals: the runs of a bulk read with their bytes, and the other runs by the device that holds them.
@@ -263,7 +274,7 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     names: FolderNames | None = None
     data: bytes = b""
     suggested: list[FileBlocks] = []
-    is_home_idle: bool = False
+    wants_stalls: bool = False
     was_queued: bool = False
     has_bulk_reads: bool = False
     contents: list[tuple[FileBlocks, bytes]] = []

@@ -40,12 +40,13 @@ from meshwit.workspace.file_view.queries import (
     FolderNames,
     ListNames,
     NeedBlocks,
+    ReportStall,
     ViewAnswer,
     ViewFaultError,
     ViewQuery,
     join_path,
 )
-from meshwit.workspace.file_view.task_recall import StallMeter
+from meshwit.workspace.file_view.stalls import StallMeter, TaskWaits
 from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFaultKind
 from meshwit.workspace.paths import display_path, is_shared_library, parents
@@ -64,11 +65,11 @@ class PeerLink:
     """A connection to this device's peer. Thread-safe. Methods raise ViewFaultError.
 
     Attributes:
-        is_home_idle: as of the latest answer.
+        wants_stalls: as of the latest answer.
     """
 
     def __init__(self, access: ViewAccess) -> None:
-        self.access, self.is_home_idle = access, False
+        self.access, self.wants_stalls = access, False
         self._lock = threading.RLock()
         self._ends: tuple[socket.socket, BinaryIO] | None = None
 
@@ -101,7 +102,7 @@ class PeerLink:
                 )
             except (OSError, msgspec.MsgspecError):
                 raise self._describe_loss() from None
-        self.is_home_idle = answer.is_home_idle
+        self.wants_stalls = answer.wants_stalls
         if answer.fault:
             raise ViewFaultError(*msgspec.structs.astuple(answer.fault))
         if answer.error:
@@ -128,18 +129,20 @@ class PeerLink:
 class RemoteFiles:
     """Implements `FileSource` for a caller on another device.
 
+    Args:
+        has_software: it serves a software mount, so that its waits are part of a start-up.
+
     Attributes:
         link: that of the current step.
-        may_give_back: the caller's device can repeat the current task.
-        began: when that first needed a file, by the monotonic clock; 0 until then.
-        stalls: measures how long that has waited for files.
+        began: when the current task first needed a file, by the monotonic clock; 0 until then.
+        waits: how long that has waited for files.
         fetched_bytes: how much that has requested, beyond what the device had.
         examined_at: when the oldest status that it can show was requested; 0 if it has none.
         commit_earlier: is called before a task is shown a path that an earlier one of its batch has changed.
     """
 
-    def __init__(self, device: str, link: PeerLink) -> None:
-        self.link, self.may_give_back = link, False
+    def __init__(self, device: str, link: PeerLink, *, has_software: bool = False) -> None:
+        self.link, self._has_software = link, has_software
         self._device, self._cache = device, BlockCache(Path(link.access.cache))
         self._statuses: dict[bytes, FileStatus | int | None] = {}
         self._complete: set[bytes] = set()
@@ -151,7 +154,7 @@ class RemoteFiles:
         self._names: dict[bytes, tuple[FolderNames, float]] = {}
         self._streams: dict[str, tuple[int, int, int]] = {}
         self._read_whole: set[tuple[bytes, bytes]] = set()
-        self.began, self.stalls = 0.0, StallMeter()
+        self.began, self.waits, self._stalls = 0.0, TaskWaits(), StallMeter()
         self.fetched_bytes = 0
         self._name_version = lru_cache(256)(name_version)
         self.examined_at = 0.0
@@ -190,7 +193,7 @@ class RemoteFiles:
                 self._used_earlier = set()
             self._used_earlier |= self._used
         self._used, self.began, self._misses = set(), 0.0, Counter()
-        self.stalls.begin_task()
+        self.waits = TaskWaits(self.waits.process)
         self.fetched_bytes = 0
         if not self._is_in_batch:
             self._clear()
@@ -336,13 +339,10 @@ class RemoteFiles:
         if IS_DEBUGGING:
             wanted = query.paths[0] if isinstance(query, ExaminePaths) else (query.file.path, query.file.blocks[0])
             log_debug("waited %.3f s for %s of %r", now - began, type(query).__name__, wanted)
-        is_stalled = self.stalls.add_wait(
-            now - began, now - self.began, is_lookup=isinstance(query, ExaminePaths), was_queued=answer.was_queued
-        )
-        may_return = is_stalled and self.may_give_back and self.link.is_home_idle
-        if may_return and self.link.ask(ExaminePaths([], reserves_slot=True)).is_home_idle:
-            self.may_give_back = False  # its other threads must not reserve further slots
-            raise ViewFaultError(ViewFaultKind.RECALLED, "waited for files while this device was idle")
+        if self._stalls.counts(now - began, is_lookup=isinstance(query, ExaminePaths), was_queued=answer.was_queued):
+            self.waits.stalled_s += now - began
+            if self.link.wants_stalls and self.waits.take_report(now - self.began):
+                self.link.ask(ReportStall(self.waits.process, self.waits.stalled_s, self._has_software))
         return answer
 
 

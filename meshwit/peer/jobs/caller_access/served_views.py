@@ -6,6 +6,7 @@ Only devices of the same owner are served, and only while a step of the job runs
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import sys
 from collections.abc import Iterable, Mapping, Sequence
@@ -25,9 +26,11 @@ from meshwit.peer.jobs.caller_access.folder_service import is_only_at
 from meshwit.peer.jobs.device_interface import JobDevice
 from meshwit.peer.jobs.mesh_interface import JobMesh
 from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.process.leader_proxy import LeaderProxy
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.protocol.folders import ViewRequest
+from meshwit.peer.sched.peer_costs import Stall
 from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.programs.messages import HOME_VARIABLE, derive_view_proof
 from meshwit.programs.view_runs import find_shell
@@ -59,6 +62,7 @@ from meshwit.workspace.file_view.queries import (
     ReadBlocks,
     ReadInBulk,
     ReportReads,
+    ReportStall,
     ViewAnswer,
     ViewFaultError,
     ViewQuery,
@@ -202,14 +206,16 @@ class ServedViews:
                 job.leader.note_own_files()
             if isinstance(query, CheckPort) and served.stand_in is None:
                 return await self._check_port(request.step, query)
-            if isinstance(query, ReadInBulk):
+            if isinstance(query, ReportStall):
+                await self._judge_stall(peer, request, job, query)
+                answer = ViewAnswer()
+            elif isinstance(query, ReadInBulk):
                 answer = await self._read_in_bulk(peer, served, query)
             else:
                 answer = await asyncio.to_thread(served.answer, peer, query, is_remote=self._mesh.is_remote(peer))
         except ViewFaultError as error:
             return ViewAnswer(fault=error.fault)
-        is_home_idle = served.may_recall and self._offer_slot(job, request.step, query)
-        return msgspec.structs.replace(answer, is_home_idle=is_home_idle, has_bulk_reads=True)
+        return msgspec.structs.replace(answer, wants_stalls=served.may_recall, has_bulk_reads=True)
 
     async def _read_in_bulk(self, peer: PeerId, served: _ServedJob, query: ReadInBulk) -> ViewAnswer:
         is_remote, workers = self._mesh.is_remote(peer), self._leader.workers
@@ -222,14 +228,14 @@ class ServedViews:
         referrals = served.holders.assign(peer, query.runs, is_neighbour)
         return await asyncio.to_thread(served.read_in_bulk, peer, query, referrals, is_remote=is_remote)
 
-    def _offer_slot(self, job: RunningJob, step: int, query: ViewQuery) -> bool:
-        """Return whether a recalled run could start here at once, and reserve its slot if the query asks for that."""
-        idle, now = self._worker.count_idle_slots(self._me, step), asyncio.get_running_loop().time()
-        if isinstance(job.leader, StreamLeader):
-            idle -= job.leader.waiting  # a slot between two runs is not idle
-        if isinstance(query, ExaminePaths) and query.reserves_slot:
-            return self._worker.reservations.reserve(idle, now)
-        return self._worker.reservations.has_unreserved(idle, now)
+    async def _judge_stall(self, peer: PeerId, request: ViewRequest, job: RunningJob, query: ReportStall) -> None:
+        """Pass a report to the leader. Raises ViewFaultError if that has given the task to another device."""
+        if request.item is not None and 0 < query.waited_s < math.inf:
+            stall, now = Stall(query.waited_s, query.is_startup), asyncio.get_running_loop().time()
+            self._leader.perform(job, job.leader.stalled(request.step, peer, request.item, stall, now))
+            leader, attempt = job.leader, (request.step, peer, request.item)
+            if await leader.is_recalled(*attempt) if isinstance(leader, LeaderProxy) else leader.is_recalled(*attempt):
+                raise ViewFaultError(ViewFaultKind.RECALLED, "waited for files while this device was idle")
 
     async def _check_port(self, step: int, query: CheckPort) -> ViewAnswer:
         """Raise ViewFaultError if a connection to a port of `localhost` is meant for a service of this device.

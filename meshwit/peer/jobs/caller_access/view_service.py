@@ -44,6 +44,7 @@ from meshwit.workspace.file_view.queries import (
     ReadInBulk,
     ReadOutput,
     ReportReads,
+    ReportStall,
     ViewAnswer,
     ViewQuery,
     attach_contents,
@@ -67,7 +68,7 @@ class _Step:
     """One hosted step, or all those of one Python caller, whose processes outlast them."""
 
     def __init__(self, leader: PeerId, tenant: str, ask: Callable[[_Step, ViewQuery], Awaitable[ViewAnswer]]) -> None:
-        self.leader, self.tenant, self.is_home_idle = leader, tenant, False
+        self.leader, self.tenant, self.wants_stalls = leader, tenant, False
         self.numbers: list[int] = []
         self.demand = BlockDemand(leader, partial(ask, self))
 
@@ -175,7 +176,7 @@ class ViewService:
             while True:
                 query = _queries.decode(await reader.readexactly(int.from_bytes(await reader.readexactly(4), "little")))
                 if (answer := await self._handle(step, query)) is not None:
-                    data = msgspec.msgpack.encode(msgspec.structs.replace(answer, is_home_idle=step.is_home_idle))
+                    data = msgspec.msgpack.encode(msgspec.structs.replace(answer, wants_stalls=step.wants_stalls))
                     writer.write(len(data).to_bytes(4, "little") + data)
 
     async def _handle(self, step: _Step, query: ViewQuery) -> ViewAnswer | None:
@@ -197,8 +198,8 @@ class ViewService:
 
     async def _request(self, step: _Step, query: ViewQuery) -> ViewAnswer:
         numbers, item = step.numbers, None
-        if isinstance(query, CommitChanges | CommitGroup):
-            # The leader accepts changes only for items that this device holds. The pool knows which ones those are.
+        if isinstance(query, CommitChanges | CommitGroup | ReportStall):
+            # These are about items that this device holds. The pool knows which ones those are.
             pools, process = self._worker.pools, (query.calls[0] if isinstance(query, CommitGroup) else query).process
             item, number = pools.item_of(process), pools.step_of(process)
             numbers = [known for known in numbers if known == number or not step.tenant]
@@ -209,7 +210,7 @@ class ViewService:
         if hosted is None or hosted.leader != step.leader:
             return describe_failure("outlived its job")
         answer = await self._ask(step.leader, query, hosted.opened.step, item)
-        step.is_home_idle = answer.is_home_idle
+        step.wants_stalls = answer.wants_stalls
         step.demand.has_bulk_reads |= answer.has_bulk_reads
         self._blocks.suggest(step.demand, answer.suggested)
         return msgspec.structs.replace(answer, suggested=[])

@@ -186,6 +186,10 @@ class HostedLeader:
         """See `Leader.is_only_at`."""
         return self._leader.is_only_at(step, peer, item)
 
+    def is_recalled(self, step: int, peer: PeerId, item: int) -> bool:
+        """See `Leader.is_recalled`."""
+        return self._leader.is_recalled(step, peer, item)
+
     def why_waiting(self) -> str:
         """See `Leader.why_waiting`."""
         return self._leader.why_waiting()

@@ -39,6 +39,7 @@ from meshwit.peer.protocol.peer_contributions import JobAccount
 from meshwit.peer.protocol.tasks import CloseStep
 from meshwit.peer.rates.item_durations import ItemDurations
 from meshwit.peer.rates.peer_speeds import PeerSpeeds
+from meshwit.peer.sched.peer_costs import Stall
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -190,6 +191,9 @@ class LeaderProxy:
     def search_ended(self, step: int, had_candidates: bool, now: float) -> list[Effect]:
         return self.request("call", "search_ended", step, had_candidates)
 
+    def stalled(self, step: int, peer: PeerId, item: int, stall: Stall, now: float) -> list[Effect]:
+        return self.request("call", "stalled", step, peer, item, stall)
+
     def pause(self, now: float) -> list[Effect]:
         self.paused = True
         return self.request("call", "pause")
@@ -238,6 +242,10 @@ class LeaderProxy:
     async def is_only_at(self, step: int, peer: PeerId, item: int) -> bool:
         """See `Leader.is_only_at`. Raises ScriptProcessError."""
         return self._leads and bool(await self._process.call(call_leader, self._key, "is_only_at", step, peer, item))
+
+    async def is_recalled(self, step: int, peer: PeerId, item: int) -> bool:
+        """See `Leader.is_recalled`. Raises ScriptProcessError."""
+        return self._leads and bool(await self._process.call(call_leader, self._key, "is_recalled", step, peer, item))
 
     async def why_waiting(self) -> str:
         """See `Leader.why_waiting`."""

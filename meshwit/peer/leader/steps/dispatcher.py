@@ -205,8 +205,6 @@ class Dispatcher:
         self._activities[step.number] = activities
         if self.caller is not None:  # calls may write files
             step.scheduler.forbid_duplicates()
-        if step.settings.counts_start_costs and not step.settings.once:
-            step.scheduler.count_start_costs(step.judge)
         self.on_open(step)
         if any(activity.name.startswith("Python.") for activity in activities):
             step.scheduler.await_overdue()  # its calls may be of unrelated functions, and may have any effect
@@ -229,7 +227,8 @@ class Dispatcher:
         for peer in sorted(step.opened):
             self._effects.append(SendToWorker(peer, CloseStep(step.number, cancel)))
         seen = step.scheduler.seen()
-        self._effects.append(StepOver(step.number, step.activity, seen, step.items, step.lengths(), step.idle))
+        over = StepOver(step.number, step.activity, seen, step.items, step.lengths(), step.idle, step.program)
+        self._effects.append(over)
 
     def pause(self, paused: bool, now: float) -> None:
         """Stop starting tasks, or start them again."""
@@ -423,17 +422,17 @@ class Dispatcher:
         if isinstance(memory := (worker.capabilities or {}).get("memory"), int):
             step.memory_of[worker.id] = memory
         usable = self._usable_slots(step, worker.id, worker.slots, now)
-        prior = worker.speed_at(step.activity)
+        prior = worker.speed_at(step.program)
         if step.settings.resources.cores >= ALL_CORES and prior.error >= BENCHMARK_ERROR:  # measured for one core
             prior = msgspec.structs.replace(prior, per_s=prior.per_s * max(1, worker.slots))
         held = self.recovered.take_batches(step.path, worker.id)
-        if not held:
-            self.apply_effects(step, step.scheduler.peer_joined(worker.id, usable, prior, now, worker.path), now)
-            return
-        # No slots yet: else the scheduler would add new items before those that the worker holds.
-        self.apply_effects(step, step.scheduler.peer_joined(worker.id, 0, prior, now, worker.path), now)
-        self._adopt(step, worker.id, held, now)
-        self.apply_effects(step, step.scheduler.slots_changed(worker.id, usable, now), now)
+        # No slots yet if it holds items: else the scheduler would add new ones before those.
+        slots = 0 if held else usable
+        joined = step.scheduler.peer_joined(worker.id, slots, prior, now, worker.path, is_home=worker.home)
+        self.apply_effects(step, joined, now)
+        if held:
+            self._adopt(step, worker.id, held, now)
+            self.apply_effects(step, step.scheduler.slots_changed(worker.id, usable, now), now)
 
     def _leave(self, step: StepRun, peer: PeerId, now: float) -> None:
         if step.workers.pop(peer, None) is None:
@@ -441,6 +440,7 @@ class Dispatcher:
         if step.single:
             self._calls[peer] -= 1
         step.opened.discard(peer)
+        step.recalled.pop(peer, None)
         self._withdraw_intents(step, peer, now)
         self.apply_effects(step, step.scheduler.peer_left(peer, now), now)
         for worker in self.workers.values():  # one beyond the limit may take its place

@@ -31,11 +31,13 @@ from meshwit.peer.leader.steps.failure_attribution import FailureAttribution
 from meshwit.peer.leader.steps.retries import CONTESTED, DISCARDED, NEEDS_SUBMITTER, RUN_FAILED, Retries
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import LoanTerms
+from meshwit.peer.rates.peer_speeds import name_program
 from meshwit.peer.sched.assignments import ItemState
 from meshwit.peer.sched.config import SchedulerConfig
 from meshwit.peer.sched.data_locality import DataLocality
 from meshwit.peer.sched.effects import Effect, Lost
 from meshwit.peer.sched.grid import GridScheduler
+from meshwit.peer.sched.learning import NO_COSTS, TaskCosts
 
 SAMPLES_PER_BATCH: Final = 64
 LARGER_MEMORY_RATIO: Final = 1.05
@@ -103,6 +105,9 @@ class StepRun:
         self._captured_blobs: dict[str, Blob] | None = None
         self.settings = settings
         self.activity = activity
+        program = settings.program or (repr(task) if settings.runs_programs else "")
+        self.program = name_program(activity, program) if program else activity
+        """The name under which the speeds of peers at its tasks are remembered."""
         self.span = span
         self.single = single
         self.scheduler = GridScheduler(
@@ -136,6 +141,8 @@ class StepRun:
         self.done_by: dict[PeerId, int] = {}
         self.left_out: dict[str, str] = {}
         self.refused: dict[PeerId, str] = {}
+        self.recalled: dict[PeerId, set[int]] = {}
+        """The attempts that were ended for waiting for files, until their peers have reported that."""
         self.concluded: set[int] = set()
         """Items whose failing attempt has changed the caller's files, so that only `retries` repeats them."""
         self.judge = PeerId("")
@@ -287,6 +294,7 @@ class StepRun:
         seconds: Sequence[float],
         faults: dict[int, TaskFault],
         now: float,
+        costs: TaskCosts = NO_COSTS,
     ) -> StepOutcomes:
         """Record outcomes that a peer reported: for each number a value (None if it failed) and a duration."""
         every_second = seconds
@@ -307,7 +315,8 @@ class StepRun:
             self.done += len(fresh)
             self._measure(peer, fresh, seconds)
             barred = self._attribution.finished(peer, fresh, self.done_by)
-            return StepOutcomes(fresh, [], [], self.scheduler.finished(peer, numbers, every_second, now), barred)
+            effects = self.scheduler.finished(peer, numbers, every_second, now, costs)
+            return StepOutcomes(fresh, [], [], effects, barred)
         return self._record_faults(peer, fresh, seconds, faults, now)
 
     def _settle(self, number: int, value: Any) -> None:

@@ -57,8 +57,10 @@ class StepSettings(msgspec.Struct, frozen=True):
     grouping: Grouping | None = None
     takes_columns: bool = False
     """See `Context.takes_columns`."""
-    counts_start_costs: bool = False
-    """See `sched.start_costs`."""
+    weighs_costs: bool = True
+    """See `SchedulerConfig`."""
+    program: str = ""
+    """Tells the caller's program from others that use the same activity."""
 
 
 def join_requirements(
@@ -140,7 +142,8 @@ def stream_settings(
         retries=max(0, needs.retries),
         skip_failed=True,
         duplicates=needs.duplicates,
-        counts_start_costs=calling is not None and calling.environment.get(RECALL_VARIABLE) != "off",
+        weighs_costs=calling is None or calling.environment.get(RECALL_VARIABLE) != "off",
+        program=_identify_program(activities, calling) if calling else "",
         one_at_a_time=any(one.exclusive for one in activities),
         exclusive=frozenset(one.name for one in activities if one.exclusive),
         once=any(one.once for one in activities),
@@ -153,6 +156,11 @@ def stream_settings(
         requires=join_requirements(activities, needs.requires, needs.resources),
         resources=_resources(activities, needs.resources),
     )
+
+
+def _identify_program(activities: Sequence[Activity], calling: CallerContext) -> str:
+    """A Python program may call other functions in its next run, so only its own further maps are alike."""
+    return calling.name if any(one.runs_program for one in activities) else calling.tenant.partition("-")[0]
 
 
 def _resources(activities: Sequence[Activity], asked: Resources, cores_min: int = 1) -> Resources:

@@ -45,14 +45,14 @@ class BeginTask(msgspec.Struct, frozen=True, tag=0):
     Attributes:
         job, snapshot: the software is compared with the caller's once for each pair.
         access: None on the caller's device.
-        may_give_back: see `RemoteFiles`.
+        process: see `TaskWaits`.
         is_followed: further tasks follow without this message, as the calls of a Python process do.
     """
 
     job: str
     snapshot: int = 0
     access: ViewAccess | None = None
-    may_give_back: bool = False
+    process: int = 0
     is_followed: bool = False
 
 

@@ -34,6 +34,7 @@ from meshwit.workspace.file_view.software.messages import (
     receive,
     send,
 )
+from meshwit.workspace.file_view.stalls import TaskWaits
 from meshwit.workspace.interrupted_runs import make_private_folder
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
 from meshwit.workspace.paths import remove_tree
@@ -47,14 +48,14 @@ class SharingView:
     """The view of one slot, as a mount knows it. Raises OSError if its process has ended.
 
     Attributes:
-        began, stalled_s, fetched_bytes, may_give_back: of its current task; see `RemoteFiles`.
+        began, waits, fetched_bytes: of its current task; see `RemoteFiles`.
         is_active: it has begun a task or made a request since it last finished one.
     """
 
     def __init__(self, request: JoinMount, notices: socket.socket) -> None:
         self.folders, self.namespace = request.folders, _identify_namespace(request.process)
         self.task, self.link = request.task, None if request.task.access is None else PeerLink(request.task.access)
-        self.began, self.stalled_s, self.fetched_bytes, self.may_give_back = 0.0, 0.0, 0, False
+        self.began, self.waits, self.fetched_bytes = 0.0, TaskWaits(), 0
         self.is_active = True
         self.bytecode: list[ViewNode] = []
         self._notices = notices
@@ -65,8 +66,8 @@ class SharingView:
         if self.link is not None and task.access is not None and task.access != self.link.access:
             self.link.close()
             self.link = PeerLink(task.access)
-        self.task, self.may_give_back, self.is_active = task, task.may_give_back, True
-        self.began, self.stalled_s, self.fetched_bytes = time.monotonic(), 0.0, 0
+        self.task, self.is_active = task, True
+        self.began, self.waits, self.fetched_bytes = time.monotonic(), TaskWaits(task.process), 0
 
     def notify(self, notice: TaskNotice) -> None:
         """Return once a notice has taken effect."""
@@ -94,7 +95,10 @@ class SoftwareMount:
         self.views: dict[int, SharingView] = {}
         self.fault: ViewFault | None = None
         self.used_at = time.monotonic()
-        self._source = CallerFiles() if access is None else RemoteFiles(shape.device, PeerLink(access))
+        self._stalled_s = 0.0
+        self._source = (
+            CallerFiles() if access is None else RemoteFiles(shape.device, PeerLink(access), has_software=True)
+        )
         self._lock = threading.Lock()
         """Held during each request of the kernel."""
         self._holder_lock = threading.Lock()
@@ -189,7 +193,7 @@ class SoftwareMount:
         if unsettled:
             with self._holder_lock:
                 self._holder.examine(sorted(unsettled))
-        return SoftwareUse(view.stalled_s, view.fetched_bytes, bytecode)
+        return SoftwareUse(view.waits.stalled_s, view.fetched_bytes, bytecode)
 
     def leave(self, view: SharingView) -> None:
         """Forget a view."""
@@ -218,19 +222,19 @@ class SoftwareMount:
         """Charge the waiting to all tasks of the job, since they wait for the same pages, and release the lock."""
         if isinstance(source := self._source, RemoteFiles) and (served := self._served):
             served.fetched_bytes += source.fetched_bytes
-            if served is self._requester:
-                served.may_give_back = source.may_give_back
-            if waited_s := source.stalls.stalled_s - served.stalled_s:
+            if waited_s := source.waits.stalled_s - self._stalled_s:
                 for view in self.views.values():
-                    view.stalled_s += waited_s if view.task.job == served.task.job else 0
+                    if view.task.job == served.task.job and view.waits is not source.waits:
+                        view.waits.stalled_s += waited_s
         self._requester = None
         self._lock.release()
 
     def _work_for(self, view: SharingView | None) -> None:
         self._served = view
         if isinstance(source := self._source, RemoteFiles) and view and view.link:
-            source.link, source.may_give_back = view.link, view.may_give_back and view is self._requester
-            source.began, source.stalls.stalled_s, source.fetched_bytes = view.began, view.stalled_s, 0
+            # Only the task that is waiting could be ended by the answer to a report.
+            source.link, source.waits = view.link, view.waits if view is self._requester else TaskWaits()
+            source.began, source.fetched_bytes, self._stalled_s = view.began, 0, source.waits.stalled_s
 
     def _list_concerned(self) -> Iterable[SharingView]:
         """A program with a mount namespace of its own, such as a sandbox, could belong to any task."""

@@ -1,0 +1,135 @@
+"""Turns the reports of peers into the terms of the forecast, and drops measurements that no longer hold.
+
+The first task of each slot also starts a process and loads software, so it says little about the link or the serving,
+and its length is only an upper bound. And a peer that seems too slow to get an item can never correct that, so what was
+measured of an idle peer expires.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from meshwit.model.outsiders import is_outsider
+from meshwit.peer.sched.assignments import GivenBatch, Holder
+from meshwit.peer.sched.forecast import Forecast
+from meshwit.peer.sched.peer_costs import NO_STALL, Stall
+from meshwit.workspace.file_view.stalls import find_next_report_s
+
+EXPIRY_RATIO: Final = 20.0
+"""The idle time, in tasks of that peer, after which it is measured again. So that costs a twentieth of the time."""
+REFUTING_RATIO: Final = 3.0
+"""Later tasks that are this much shorter show that the first ones were mostly start-up."""
+_REPORT_SLACK: Final = 1.5
+_LINK_RATIO_MAX: Final = 100.0
+"""No link is this many times slower or faster than assumed."""
+
+
+class TaskCosts(NamedTuple):
+    """What the tasks of a report have cost besides their work, in sum.
+
+    Attributes:
+        stalled_s: the part of their durations in which they waited for files.
+        serving_s: the processor time that those files took on the caller's device.
+    """
+
+    stalled_s: float = 0.0
+    serving_s: float = 0.0
+
+    def deduct_from(self, seconds: Sequence[float]) -> Sequence[float]:
+        """Return how long tasks with these durations have worked."""
+        if not self.stalled_s:
+            return seconds
+        share = max(0.0, 1 - self.stalled_s / max(1e-9, sum(seconds)))
+        return [each * share for each in seconds]
+
+
+NO_COSTS: Final = TaskCosts()
+
+
+def has_only_first_tasks(holder: Holder) -> bool:
+    """Return whether each task that a peer has finished may have been the first of its process."""
+    return 0 < holder.rate.whole.count <= holder.slots
+
+
+def learn_costs(forecast: Forecast, batch: GivenBatch, seconds: Sequence[float], costs: TaskCosts, now: float) -> None:
+    """Measure the costs of a peer by a report on one of its batches. Call this before the items are settled."""
+    holder = batch.owner
+    if holder is forecast.home or is_outsider(holder.peer):  # a lender's results are held back for verification
+        return
+    link_s, is_first = costs.stalled_s / len(seconds) / batch.sharers, not batch.started_at >= holder.costs.proven_at
+    holder.costs.proven_at = min(holder.costs.proven_at, now)
+    batch.stall, batch.stalled_until = NO_STALL, -math.inf
+    if not forecast.config.item_bytes and (not is_first or link_s < forecast.link_s(holder)):
+        holder.costs.add_link(max(link_s, forecast.config.send_s / _LINK_RATIO_MAX))
+    if not is_first:
+        holder.costs.add_serving(costs.serving_s / len(seconds))
+        if len(seconds) == len(batch.items):
+            holder.costs.add_return(now - batch.since - sum(seconds) - forecast.round_trip_s(holder))
+
+
+def learn_begin(forecast: Forecast, batch: GivenBatch, now: float) -> None:
+    """Measure a link by a batch that begins now, and so has its items."""
+    holder, config = batch.owner, forecast.config
+    if not config.item_bytes or batch.started:
+        return
+    batch.ready_at = min(batch.ready_at, now)
+    link_s = max(0.0, now - batch.slot_at - forecast.round_trip_s(holder)) / len(batch.items) / batch.sharers
+    if batch.slot_at == batch.given_at or link_s > forecast.link_s(holder):  # otherwise they came while it was queued
+        # A longer wait for small items is that for a new process.
+        slowest_s = _LINK_RATIO_MAX * config.send_s * forecast.slowdown(holder)
+        holder.costs.add_link(min(max(link_s, config.send_s / _LINK_RATIO_MAX), slowest_s))
+
+
+def learn_stall(forecast: Forecast, batch: GivenBatch, stall: Stall, now: float) -> None:
+    """Note that the running task of a batch is waiting for files. It counts as waiting until a report is missed."""
+    holder = batch.owner
+    batch.stall, holder.free_at = stall, None
+    batch.stalled_until = now + _REPORT_SLACK * (find_next_report_s(stall.waited_s) - stall.waited_s)
+    if not stall.is_startup:
+        _learn_least_wait(forecast, batch, stall.waited_s, now)
+
+
+def learn_return(forecast: Forecast, batch: GivenBatch, now: float) -> None:
+    """Note that a peer has returned a batch that it could not begin although it had a slot."""
+    if batch.started or batch.owner.costs.begun_at > now:
+        batch.owner.costs.starting_since = batch.slot_at
+    else:
+        _learn_least_wait(forecast, batch, (now - batch.slot_at) / len(batch.items), now)
+
+
+def _learn_least_wait(forecast: Forecast, batch: GivenBatch, waited_s: float, now: float) -> None:
+    holder = batch.owner
+    batch.sharers = max(batch.sharers, len(holder.list_waiting(now)))
+    holder.costs.link_s = max(forecast.link_s(holder), waited_s / batch.sharers)
+
+
+def learn_pace(forecast: Forecast, holder: Holder, seconds: Sequence[float], works: Sequence[float] | None) -> None:
+    """Measure the pace of a peer by how long finished tasks have worked."""
+    rates = forecast.rates
+    if has_only_first_tasks(holder) and holder.rate.count:
+        slowest_s = max(seconds) if works is None else max(map(float.__truediv__, map(float, seconds), works))
+        if slowest_s * max(REFUTING_RATIO, math.exp(REFUTING_RATIO * rates.sigma)) < math.exp(holder.rate.mean):
+            for other in filter(has_only_first_tasks, forecast.holders):  # all run the same program
+                rates.forget_samples(other.rate)
+    rates.observe(holder.rate, seconds, works)
+
+
+def expire_measurements(forecast: Forecast, item_work: float, now: float, *, is_new_round: bool = False) -> None:
+    """Judge idle peers by their scores again, once another try costs little.
+
+    Args:
+        is_new_round: the caller has sent more items after it had all results. One that loops repays a try at once.
+    """
+    for holder in forecast.working():
+        is_measured = holder.rate.count or holder.costs.link_s
+        if holder.held or not is_measured or is_outsider(holder.peer) or not forecast.rates.measured:
+            continue
+        # All peers are served by one device.
+        cost_s = max(item_work * forecast.pace_s(holder), forecast.serving_s(holder) * forecast.slots)
+        patience = (0.0 if is_new_round else 1.0) if has_only_first_tasks(holder) else EXPIRY_RATIO
+        is_passed_over = any(other.costs.active_at > holder.costs.active_at for other in forecast.working())
+        if is_passed_over and now - holder.costs.active_at >= patience * cost_s:
+            forecast.rates.forget_samples(holder.rate)
+            holder.costs.forget()
