@@ -21,7 +21,7 @@ from meshwit.peer.sched.grid import GridScheduler
 from meshwit.peer.sched.learning import TaskCosts
 from meshwit.peer.sched.peer_costs import Stall
 from meshwit.peer.sched.rate_model import RatePrior
-from meshwit.workspace.file_view.stalls import find_next_report_s
+from meshwit.workspace.file_view.stalls import find_interval_s
 from simulations.engine import Simulation
 
 HOME: Final = PeerId("home")
@@ -151,8 +151,11 @@ class _Worker:
             self._plan(batch, loaded_at - self.simulation.now, self._begin_item)
 
     def _plan(self, batch: _Batch, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
-        attempt = batch.attempt
-        self.simulation.after(max(0.0, delay_s), lambda: batch.attempt == attempt and action(batch, *arguments))
+        def act(attempt: int) -> None:
+            if batch.attempt == attempt:
+                action(batch, *arguments)
+
+        self.simulation.after(max(0.0, delay_s), act, batch.attempt)
 
     def _begin_item(self, batch: _Batch) -> None:
         if not batch.items:
@@ -181,12 +184,12 @@ class _Worker:
         def judge(item: int, attempt: int) -> None:
             if batch.attempt != attempt:  # a real task waits for the answer
                 return
-            if self.run.report_stall(self, item, Stall(waited_s, is_startup)):
+            if self.run.report_stall(self, item, Stall(waited_s, is_startup, find_interval_s(waited_s))):
                 self._end_early(batch)
             else:
                 self._watch_stall(batch, length_s, waited_s, is_startup=is_startup)
 
-        if self.peer != HOME and (waited_s := find_next_report_s(reported_s)) < length_s:
+        if self.peer != HOME and (waited_s := reported_s + find_interval_s(reported_s)) < length_s:
             self._plan(batch, waited_s - reported_s, report)
 
     def _work(self, batch: _Batch, began: float) -> None:

@@ -17,7 +17,7 @@ LINKS: Final = ((6e6, 0.004), (30e6, 0.002), (110e6, 0.0003), (1.1e9, 0.0001))
 """The bytes per second and the latency of weak Wi-Fi, good Wi-Fi, 1 Gbit/s and 10 Gbit/s."""
 SCORE_ERROR: Final = 0.2
 """The standard deviation of the logarithm of a device's score over its speed at the job."""
-ITEMS_MAX: Final = 3000
+ITEMS_MAX: Final = 2000
 ALONE_S_MIN: Final = 5.0
 
 

@@ -1,18 +1,25 @@
-"""Gives each step of a build the first free slot, here or on another device.
+"""Gives each step of a build a slot, here or on another device.
 
-A step that stays here is run by its own launcher, which costs nothing and keeps its terminal. So this device comes
-first, and the mesh's scheduler only chooses among the others.
+A step that stays here is run by its own launcher, which costs nothing and keeps its terminal. So the leader never sees
+it, and the choice between here and away is made in this process, by the scheduler that places all other jobs. To that,
+all other devices are one peer, and the leader chooses among them.
 """
 
 from __future__ import annotations
 
-import heapq
+import math
 import threading
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Final
+
+from meshwit.model.ids import PeerId
+from meshwit.peer.sched.config import SchedulerConfig
+from meshwit.peer.sched.effects import Assign, Effect
+from meshwit.peer.sched.grid import GridScheduler
+from meshwit.peer.sched.rate_model import RatePrior
 
 SHORT_S: Final = 0.05
 """Sending a step away costs this device about half as much."""
@@ -22,15 +29,21 @@ ENDING_SHARE: Final = 0.8
 RECHECK_S: Final = 0.25
 LOCAL_WAIT_S: Final = 10.0
 """A step that must run here then starts without a slot, in case those that have one are waiting for it."""
+_HERE, _AWAY = PeerId("here"), PeerId("away")
 
 
 @dataclass(eq=False)
 class StepClaim:
-    """A step's wait for a slot, and then its use. Steps of one `family` take about as long."""
+    """A step's wait for a slot, and then its use. Steps of one `family` take about as long.
+
+    Attributes:
+        item: its number in the scheduler; None while that does not know it.
+    """
 
     family: Hashable
     may_leave: bool
     is_away: bool = False
+    item: int | None = None
     since: float = field(default_factory=time.monotonic)
     granted: threading.Event = field(default_factory=threading.Event)
 
@@ -44,13 +57,16 @@ class StepSlots:
     def __init__(self, here: int, count_away: Callable[[], int]) -> None:
         self._here_max, self._count_away = here, count_away
         self._lock = threading.Lock()
-        self._waiting: list[StepClaim] = []
+        self._staying: list[StepClaim] = []
+        self._scheduled: dict[int, StepClaim] = {}
         self._here: set[StepClaim] = set()
-        self._away: set[StepClaim] = set()
         self._seconds: defaultdict[Hashable, deque[float]] = defaultdict(lambda: deque(maxlen=SAMPLES))
-        self._started_here_at, self._claims_peak = 0.0, 0
-        self._free_away: list[float] = []
-        """Holds the duration of the last step of each free slot on another device."""
+        self._claims_peak = 0
+        config, now = SchedulerConfig(beats=True, silence_min_s=math.inf), time.monotonic()
+        self._scheduler = GridScheduler("Adaptive", 0, complete=False, config=config, once=True)
+        self._scheduler.peer_joined(_HERE, here, RatePrior(1.0), now, is_home=True)
+        self._scheduler.peer_joined(_AWAY, 0, RatePrior(1.0), now)
+        self._scheduler.start(now)
 
     @property
     def is_idle_here(self) -> bool:
@@ -60,56 +76,73 @@ class StepSlots:
     def acquire(self, claim: StepClaim, should_stop: Callable[[], bool]) -> None:
         """Wait until the claim is granted, or no longer wanted. Release it in both cases."""
         with self._lock:
-            self._waiting.insert(len(self._waiting) if claim.may_leave else 0, claim)
+            self._staying.insert(len(self._staying) if claim.may_leave else 0, claim)
             self._grant()
         while not (claim.granted.wait(RECHECK_S) or should_stop()):
             with self._lock:
-                if self._waiting[:1] == [claim]:
+                waiting = (each for each in self._scheduled.values() if not each.granted.is_set())
+                if claim is (self._staying[0] if self._staying else next(waiting, None)):
                     self._grant()
 
     def release(self, claim: StepClaim, away_s: float = 0.0) -> None:
         """Free a slot; `away_s` is the time of a step on another device. Calling it again does nothing."""
         with self._lock:
+            now, seconds = time.monotonic(), away_s
             if claim in self._here:
-                self._seconds[claim.family].append(time.monotonic() - claim.since)
-            elif claim in self._away and len(self._away) <= self._count_away():
-                heapq.heappush(self._free_away, away_s)
-            self._here.discard(claim)
-            self._away.discard(claim)
-            if claim in self._waiting:
-                self._waiting.remove(claim)
+                self._here.remove(claim)
+                self._seconds[claim.family].append(seconds := now - claim.since)
+            if claim in self._staying:
+                self._staying.remove(claim)
+            if claim.item is not None and self._scheduled.pop(claim.item, None):
+                if seconds:
+                    self._grant_staying(now)  # before the scheduler fills the slot
+                    peer = _AWAY if claim.is_away else _HERE
+                    self._start(self._scheduler.finished(peer, [claim.item], [seconds], now))
+                else:
+                    self._start(self._scheduler.set_aside([claim.item], now))
             self._grant()
 
     def _grant(self) -> None:
-        now, away_max = time.monotonic(), self._count_away()
-        claims = len(self._waiting) + len(self._here) + len(self._away)
-        self._claims_peak = max(self._claims_peak, claims)
-        is_ending = claims + 1 < ENDING_SHARE * self._claims_peak
-        for claim in list(self._waiting):
-            is_short = max(self._seconds[claim.family], default=SHORT_S) < SHORT_S
-            is_overdue = not claim.may_leave and now - claim.since > LOCAL_WAIT_S
-            stays = not claim.may_leave or (is_short and now - self._started_here_at < RECHECK_S)
-            stays = stays or (is_ending and self._is_sooner_here(claim, now))
-            # While steps abound, a second one per slot hides the round trip.
-            depth = 2 if len(self._waiting) > self._here_max + away_max and not is_ending else 1
-            if is_overdue or len(self._here) < self._here_max + is_short:  # short steps do not wait for long ones
-                self._here.add(claim)
-                self._started_here_at = now
-            elif not stays and len(self._away) < depth * away_max:
-                self._away.add(claim)
-                claim.is_away = True
-                if self._free_away:
-                    heapq.heappop(self._free_away)
-            else:
-                continue
-            self._waiting.remove(claim)
-            claim.since = now
-            claim.granted.set()
+        now, scheduler = time.monotonic(), self._scheduler
+        movable = [claim for claim in self._staying if claim.may_leave and not self._is_short(claim)]
+        self._staying = [claim for claim in self._staying if claim not in movable]
+        for number, claim in enumerate(movable, start=len(scheduler.assignments.states)):
+            claim.item, self._scheduled[number] = number, claim
+        self._grant_staying(now)
+        self._claims_peak = max(self._claims_peak, len(self._scheduled))
+        is_ending, away = len(self._scheduled) + 1 < ENDING_SHARE * self._claims_peak, self._count_away()
+        scheduler.expect_items(len(movable) + (0 if is_ending else scheduler.pending_count))
+        # While steps abound, a second one per slot hides the round trip.
+        depth = 2 if scheduler.pending_count > self._here_max + away and not is_ending else 1
+        self._start(scheduler.slots_changed(_AWAY, depth * away, now))
+        self._start(scheduler.append(len(movable), None, now) if movable else scheduler.tick(now))
 
-    def _is_sooner_here(self, claim: StepClaim, now: float) -> bool:
-        """Whether this device, at its recent pace, ends all waiting steps before a slow one would end a single step."""
-        if not (self._free_away and (samples := self._seconds[claim.family])):
-            return False
-        mean_s = sum(samples) / len(samples)
-        keeps_pace = now - self._started_here_at < 2 * mean_s
-        return keeps_pace and (len(self._waiting) / self._here_max + 0.5) * mean_s < self._free_away[0]
+    def _grant_staying(self, now: float) -> None:
+        """Start the steps that stay here, and offer the scheduler the slots that they leave."""
+        for claim in list(self._staying):
+            extra_slots = 1 if self._is_short(claim) else 0  # short steps do not wait for long ones
+            is_overdue = not claim.may_leave and now - claim.since > LOCAL_WAIT_S
+            if is_overdue or len(self._here) < self._here_max + extra_slots:
+                self._staying.remove(claim)
+                self._start_here(claim)
+        taken = len(self._staying) + sum(claim.item is None for claim in self._here)
+        self._start(self._scheduler.slots_changed(_HERE, max(0, self._here_max - taken), now))
+
+    def _is_short(self, claim: StepClaim) -> bool:
+        return max(self._seconds[claim.family], default=SHORT_S) < SHORT_S
+
+    def _start(self, effects: list[Effect]) -> None:
+        for effect in effects:
+            if isinstance(effect, Assign):
+                claim = self._scheduled[effect.numbers[0]]
+                self._start(self._scheduler.batch_started(effect.peer, effect.batch, time.monotonic()))
+                if effect.peer == _HERE:
+                    self._start_here(claim)
+                else:
+                    claim.is_away = True
+                    claim.granted.set()
+
+    def _start_here(self, claim: StepClaim) -> None:
+        self._here.add(claim)
+        claim.since = time.monotonic()
+        claim.granted.set()

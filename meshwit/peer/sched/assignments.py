@@ -180,8 +180,7 @@ class Holder:
         """Put a batch at the end of its queue."""
         if not self.held:
             self.heard_at = now
-            if not self.has_results and self.costs.starting_since is None:
-                self.costs.starting_since = now
+        self.costs.given_at = min(self.costs.given_at, now)
         self.queue[batch.number] = self._slotless[batch.number] = batch
         self.fill_slots(now)
 
@@ -293,7 +292,7 @@ class StepAssignments:
         if owner.queue.pop(batch.number, None) is None:
             return
         owner.running[batch.number] = batch
-        owner.free_at = owner.costs.starting_since = None
+        owner.free_at = None
         owner.costs.begun_at = min(owner.costs.begun_at, now)
         batch.started_at = batch.since = self.batch_started[batch.number] = now
 

@@ -130,9 +130,11 @@ class Forecast:
         """Seconds until a peer is ready."""
         if not self.config.weighs_costs:
             return 0.0
-        assumed_s = 0.0 if holder is self.home or holder.has_results or holder.running else ASSUMED_START_S
-        since = holder.costs.starting_since
-        return assumed_s if since is None else max(assumed_s, START_RATIO * (now - since))
+        wait_s = max(0.0, holder.costs.ready_at - now)
+        if holder.costs.begun_at <= now or holder.has_results:
+            return wait_s
+        waited_s = now - next(iter(holder.queue.values())).given_at if holder.queue else 0.0
+        return max(wait_s, START_RATIO * waited_s, 0.0 if holder is self.home else ASSUMED_START_S)
 
     def return_s(self, holder: Holder) -> float:
         """Seconds from the end of a task until its result has arrived. At first, it counts as large as its inputs."""

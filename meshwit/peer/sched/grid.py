@@ -78,7 +78,7 @@ _WORDS: Final = {
     Reason.REQUEUED: "a person requeued it",
     Reason.ADOPTED: "it already had the item when this leader took over",
     Reason.HOME: "the caller's device had a free slot, and no other peer was clearly faster",
-    Reason.RECALLED: "it would end the item sooner than its first peer, where it waited for files",
+    Reason.RECALLED: "it would end the item sooner than the peer on which it was waiting",
     Reason.TRIAL: "it had been idle, and its speed is measured again",
 }
 
@@ -344,7 +344,6 @@ class GridScheduler:
             taken = [seconds[index[item]] for item in fresh]
         if fresh:
             self._stragglers.longest_s = max(self._stragglers.longest_s, max(taken, default=0.0))
-            holder.costs.starting_since = None
             learn_pace(self._forecast, holder, costs.deduct_from(taken), self._pending.works_of(fresh))
         return self._spare_first_tasks(effects, now) + self._effects_after_report(holder, now)
 
@@ -358,7 +357,7 @@ class GridScheduler:
         if (taker := self._stragglers.choose_restart(batch, now)) is None:
             return None
         if stall.is_startup:
-            holder.costs.starting_since = now - stall.waited_s
+            holder.costs.add_failed_start(now - stall.waited_s, now)
         self._reports.put_back(holder, [item], now)
         return self._give_to_other(item, self._holders.keys() - {taker.peer}, Reason.RECALLED, now)
 
@@ -477,7 +476,12 @@ class GridScheduler:
             if batch.slot_at < now and batch.items[0] in items:
                 learn_return(self._forecast, batch, now)
         self._reports.put_back(holder, items, now)
-        return self._scan_all_peers(now)
+        effects: list[Effect] = []
+        if wandered := [item for item in items if self._stragglers.has_wandered(item) and item in self._pending]:
+            unfit = {peer} | {each.peer for each in self._forecast.holders if not self._stragglers.is_ready(each)}
+            for item in wandered:
+                effects += self._give_to_other(item, unfit, Reason.RECALLED, now)
+        return effects + self._scan_all_peers(now)
 
     def set_aside(self, items: Sequence[int], now: float) -> list[Effect]:
         """Give up items, wherever they are: they do not run again, and no result of them is accepted."""

@@ -15,7 +15,6 @@ from meshwit.model.outsiders import is_outsider
 from meshwit.peer.sched.assignments import GivenBatch, Holder
 from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.peer_costs import NO_STALL, Stall
-from meshwit.workspace.file_view.stalls import find_next_report_s
 
 EXPIRY_RATIO: Final = 20.0
 """The idle time, in tasks of that peer, after which it is measured again. So that costs a twentieth of the time."""
@@ -56,10 +55,10 @@ def has_only_first_tasks(holder: Holder) -> bool:
 def learn_costs(forecast: Forecast, batch: GivenBatch, seconds: Sequence[float], costs: TaskCosts, now: float) -> None:
     """Measure the costs of a peer by a report on one of its batches. Call this before the items are settled."""
     holder = batch.owner
+    holder.costs.proven_at, holder.costs.ready_at = min(holder.costs.proven_at, now), -math.inf
     if holder is forecast.home or is_outsider(holder.peer):  # a lender's results are held back for verification
         return
     link_s, is_first = costs.stalled_s / len(seconds) / batch.sharers, not batch.started_at >= holder.costs.proven_at
-    holder.costs.proven_at = min(holder.costs.proven_at, now)
     batch.stall, batch.stalled_until = NO_STALL, -math.inf
     if not forecast.config.item_bytes and (not is_first or link_s < forecast.link_s(holder)):
         holder.costs.add_link(max(link_s, forecast.config.send_s / _LINK_RATIO_MAX))
@@ -86,7 +85,7 @@ def learn_stall(forecast: Forecast, batch: GivenBatch, stall: Stall, now: float)
     """Note that the running task of a batch is waiting for files. It counts as waiting until a report is missed."""
     holder = batch.owner
     batch.stall, holder.free_at = stall, None
-    batch.stalled_until = now + _REPORT_SLACK * (find_next_report_s(stall.waited_s) - stall.waited_s)
+    batch.stalled_until = now + _REPORT_SLACK * stall.interval_s
     if not stall.is_startup:
         _learn_least_wait(forecast, batch, stall.waited_s, now)
 
@@ -94,7 +93,7 @@ def learn_stall(forecast: Forecast, batch: GivenBatch, stall: Stall, now: float)
 def learn_return(forecast: Forecast, batch: GivenBatch, now: float) -> None:
     """Note that a peer has returned a batch that it could not begin although it had a slot."""
     if batch.started or batch.owner.costs.begun_at > now:
-        batch.owner.costs.starting_since = batch.slot_at
+        batch.owner.costs.add_failed_start(batch.slot_at, now)
     else:
         _learn_least_wait(forecast, batch, (now - batch.slot_at) / len(batch.items), now)
 

@@ -19,36 +19,41 @@ class Stall(NamedTuple):
 
     Attributes:
         is_startup: they are software, which later tasks will find there.
+        interval_s: the time until its next report, if it goes on waiting.
     """
 
     waited_s: float
     is_startup: bool
+    interval_s: float
 
 
-NO_STALL: Final = Stall(0.0, False)
+NO_STALL: Final = Stall(0.0, False, 0.0)
 
 
 class PeerCosts:
     """The measured costs of one peer in one step.
 
     Attributes:
-        starting_since: since when it is known not to be ready; None if it may be.
+        ready_at: when it is expected to have started, after it could not begin a task.
         link_s: how long the inputs of one item take on its link; None before the first measurement.
         return_s: how long its results take to arrive after their tasks have ended; None as for `link_s`.
         serving_s: the processor time that the files of one item take on the caller's device.
-        begun_at, proven_at: when it first began a batch, and when its first result came; infinite until then.
+        given_at, begun_at, proven_at: when it first got a batch, began one, and sent a result; infinite until then.
         active_at: when it last had a batch.
     """
 
-    __slots__ = ("active_at", "begun_at", "link_s", "proven_at", "return_s", "serving_s", "starting_since")
+    __slots__ = ("active_at", "begun_at", "given_at", "link_s", "proven_at", "ready_at", "return_s", "serving_s")
 
     def __init__(self) -> None:
-        self.starting_since: float | None = None
         self.link_s: float | None = None
         self.return_s: float | None = None
         self.serving_s = 0.0
-        self.begun_at = self.proven_at = math.inf
-        self.active_at = -math.inf
+        self.given_at = self.begun_at = self.proven_at = math.inf
+        self.active_at = self.ready_at = -math.inf
+
+    def add_failed_start(self, since: float, now: float) -> None:
+        """Note that a task has waited in vain. The peer warms up without it, and is expected to need as long again."""
+        self.ready_at = 2 * now - (since if self.proven_at < math.inf else self.given_at)
 
     def add_link(self, link_s: float) -> None:
         """Note how long the inputs of an item have taken."""

@@ -37,8 +37,8 @@ from meshwit.peer.sched.forecast import START_RATIO, Forecast
 OVERDUE_FACTOR: Final = 3.0
 """Lower repeats tasks that are merely long; higher waits longer for a hung one."""
 _RETURNS_MAX: Final = 3
-"""An item that was taken back this often moves only to an idle peer. Otherwise similar peers would pass it on for
-ever."""
+"""An item that was taken back this often goes to a peer that is ready, and stays there. Otherwise similar peers would
+pass it on for ever."""
 _OPENERS_MAX: Final = 16
 _FAILURES_MAX: Final = 4
 _MARGIN: Final = 0.05
@@ -78,6 +78,7 @@ class Stragglers:
         self.total_work = self.longest_s = 0.0
         self.pairs: dict[int, GivenBatch] = {}
         self.asked: set[int] = set()
+        self._probed: set[int] = set()
         self._returns: Counter[int] = Counter()
 
     @property
@@ -104,14 +105,27 @@ class Stragglers:
         if self.once:
             return []
         idle = [each for each in open_holders if each.idle_slots]
-        ready = [each for each in idle if self._is_ready(each)]
-        effects = self._take_back(ready, self._list_unbegun(now), now, idle_only=True) if ready else []
-        if effects or forecast.pending.count:
-            return effects or self._take_back_late(now)
-        effects = self._take_back(open_holders, self._list_waiting(now), now) if open_holders else []
-        if not effects and not self.asked and not self.has_side_effects and forecast.rates.measured:
-            effects = self._duplicate([each for each in idle if not each.queue], now)
-        return effects
+        ready = [each for each in idle if self.is_ready(each)]
+        unbegun = list(self._list_unbegun(now)) if ready else []
+        effects = self._take_back(
+            ready, [each for each in unbegun if not each.batch.owner.has_results], now, is_probe=True
+        )
+        if not effects and forecast.pending.count:
+            effects = self._take_back_late(now)
+        elif not effects and open_holders:
+            effects = self._take_back(open_holders, self._list_waiting(now), now)
+            if not effects and not self.asked and not self.has_side_effects and forecast.rates.measured:
+                effects = self._duplicate([each for each in idle if not each.queue], now)
+        # On a peer that has started, a late task is more likely to be long than to be loading.
+        return effects or self._take_back(ready, unbegun, now, is_probe=True)
+
+    def is_ready(self, holder: Holder) -> bool:
+        """True if a peer is known to begin a task without a long start-up."""
+        return holder is self._forecast.home or (holder.has_results and not is_outsider(holder.peer))
+
+    def has_wandered(self, item: int) -> bool:
+        """True if an item has been taken back so often that it should move only once more."""
+        return self._returns[item] >= _RETURNS_MAX
 
     def note_answer(self, holder: Holder, items: Sequence[int]) -> None:
         """Note the items that a peer has returned on request. Call this before they become pending.
@@ -119,22 +133,27 @@ class Stragglers:
         A batch of which it has kept all is not asked for again: a peer that cannot split running work would be asked
         forever.
         """
-        self._returns.update(items)
-        returned = set(items)
+        returned = {item for item in items if self._assignments.is_held_by(item, holder.peer)}
+        self._returns.update(returned)
         for batch in holder.batches():
             is_returned = not returned.isdisjoint(batch.items)
             if batch.is_pinned:
                 self.asked.discard(batch.number)
+                self._probed.discard(batch.number)
                 batch.is_pinned = not is_returned
 
     def _take_back(
-        self, takers: list[Holder], candidates: Iterable[_Candidate], now: float, *, idle_only: bool = False
+        self, takers: list[Holder], candidates: Iterable[_Candidate], now: float, *, is_probe: bool = False
     ) -> list[Effect]:
-        """Ask for the candidates that a taker would end sooner, the latest first."""
+        """Ask for the candidates that a taker would end sooner, the latest first.
+
+        Args:
+            is_probe: they seem to have begun. Only idle slots take them, and a hung process may never answer.
+        """
         forecast, takers = self._forecast, takers[:_OPENERS_MAX]
         slots = [[time + forecast.start_s(each, now) for time in forecast.free_at(each, now)] for each in takers]
         links = [forecast.link_free_at(each, now) for each in takers]
-        room = sum(each.idle_slots for each in takers) - len(self.asked) if idle_only else math.inf
+        room = sum(each.idle_slots for each in takers) - len(self._probed) if is_probe else math.inf
         wanted, failures = [], 0
         for end, batch, items in sorted(candidates, key=lambda late: (-late.end, -late.batch.number)):
             if failures >= _FAILURES_MAX or room <= 0:
@@ -153,7 +172,7 @@ class Stragglers:
             links[best] += len(items) * forecast.link_s(takers[best])
             room -= 1
             wanted.append((batch, items))
-        return self._ask_for(wanted)
+        return self._ask_for(wanted, self._probed if is_probe else self.asked)
 
     def _find_cost_s(self, taker: Holder, items: list[int], work: float) -> float:
         return self._forecast.moving_s(taker, items) + self._forecast.turnaround_s(taker, work)
@@ -167,18 +186,18 @@ class Stragglers:
                 end = max(now, forecast.inputs_at(batch, now)) + forecast.task_s(holder, batch.left_work)
                 if not forecast.needed(holder, end + forecast.return_s(holder), now, more=batch.left):
                     wanted.append((batch, self._assignments.unsettled_items(batch)))
-        return self._ask_for(wanted)
+        return self._ask_for(wanted, self.asked)
 
-    def _ask_for(self, wanted: Iterable[tuple[GivenBatch, list[int]]]) -> list[Effect]:
+    def _ask_for(self, wanted: Iterable[tuple[GivenBatch, list[int]]], unanswered: set[int]) -> list[Effect]:
         by_holder: dict[Holder, list[int]] = {}
         for batch, items in wanted:
             batch.is_pinned = True
-            self.asked.add(batch.number)
+            unanswered.add(batch.number)
             by_holder.setdefault(batch.owner, []).extend(items)
         return [TakeBack(holder.peer, items) for holder, items in by_holder.items()]
 
     def _may_move(self, batch: GivenBatch) -> bool:
-        return not batch.is_pinned and batch.twin < 0 and self._returns[batch.items[0]] < _RETURNS_MAX
+        return not batch.is_pinned and batch.twin < 0 and not self.has_wandered(batch.items[0])
 
     def _list_unbegun(self, now: float) -> Iterable[_Candidate]:
         """Batches that have a slot, and yet no result. A worker may report one as begun while it is still loading."""
@@ -225,14 +244,14 @@ class Stragglers:
         takers = (
             (forecast.end_of(each, work, now), each.index, each)
             for each in forecast.working()
-            if each is not holder and self._is_ready(each) and forecast.pays(each, now)
-            if each is forecast.home or not is_repeat
+            if each is not holder and forecast.pays(each, now)
+            if each is forecast.home or not (is_repeat or is_outsider(each.peer) or self._may_be_starting(each, now))
         )
         sooner, _, taker = min(takers, default=(end, 0, holder))
-        return taker if sooner < end and forecast.needed(taker, sooner, now, more=1) else None
+        return taker if sooner < end else None
 
-    def _is_ready(self, holder: Holder) -> bool:
-        return holder is self._forecast.home or (holder.has_results and not is_outsider(holder.peer))
+    def _may_be_starting(self, holder: Holder, now: float) -> bool:
+        return not holder.has_results and all(batch.is_waiting(now) for batch in holder.running.values())
 
     def _restart(self, taker: Holder, batch: GivenBatch, moving: float, now: float) -> list[Effect]:
         assignments, work = self._assignments, batch.left_work
@@ -351,6 +370,7 @@ class Stragglers:
     def forget(self, batch: GivenBatch) -> None:
         """Remove an ended batch from its pair and from the take-backs."""
         self.asked.discard(batch.number)
+        self._probed.discard(batch.number)
         self.pairs.pop(batch.number, None)
         if batch.twin >= 0:
             self.pairs.pop(batch.twin, None)

@@ -11,16 +11,16 @@ from typing import Final
 
 STALL_S: Final = 0.2
 """A task that has waited for files this long, and for most of its time, is stalled."""
-REPORT_GROWTH: Final = 1.03
+INTERVAL_SHARE: Final = 0.03
 """A report costs the task a round trip, so they become rarer. If higher, the leader decides later."""
 DISTANT_S: Final = 0.005
 """Lookups count as waiting only if even the fastest has taken longer, or if they queued behind blocks. Otherwise a busy
 device has delayed them."""
 
 
-def find_next_report_s(reported_s: float) -> float:
-    """Return the wait at which a task is reported next, after its report of this one."""
-    return max(reported_s + STALL_S, reported_s * REPORT_GROWTH)
+def find_interval_s(reported_s: float) -> float:
+    """Return how much longer a task waits until it is reported again, after the report of this wait."""
+    return max(STALL_S, reported_s * INTERVAL_SHARE)
 
 
 class TaskWaits:
@@ -37,7 +37,8 @@ class TaskWaits:
 
     def take_report(self, task_s: float) -> bool:
         """Return whether the task, which has run for this long, is due to be reported."""
-        is_due = bool(self.process) and self.stalled_s > max(find_next_report_s(self._reported_s), task_s / 2)
+        due_s = max(self._reported_s + find_interval_s(self._reported_s), task_s / 2)
+        is_due = bool(self.process) and self.stalled_s > due_s
         if is_due:
             self._reported_s = self.stalled_s
         return is_due

@@ -70,6 +70,7 @@ from meshwit.workspace.file_view.queries import (
 )
 from meshwit.workspace.file_view.sent_software import StandInFiles
 from meshwit.workspace.file_view.view_variables import select_shared
+from meshwit.workspace.file_view.stalls import find_interval_s
 from meshwit.workspace.observations import ViewFaultKind
 from meshwit.workspace.path_kinds import PathRoots, find_roots
 from meshwit.workspace.transient_contents import discard_transient
@@ -231,7 +232,8 @@ class ServedViews:
     async def _judge_stall(self, peer: PeerId, request: ViewRequest, job: RunningJob, query: ReportStall) -> None:
         """Pass a report to the leader. Raises ViewFaultError if that has given the task to another device."""
         if request.item is not None and 0 < query.waited_s < math.inf:
-            stall, now = Stall(query.waited_s, query.is_startup), asyncio.get_running_loop().time()
+            stall = Stall(query.waited_s, query.is_startup, find_interval_s(query.waited_s))
+            now = asyncio.get_running_loop().time()
             self._leader.perform(job, job.leader.stalled(request.step, peer, request.item, stall, now))
             leader, attempt = job.leader, (request.step, peer, request.item)
             if await leader.is_recalled(*attempt) if isinstance(leader, LeaderProxy) else leader.is_recalled(*attempt):
