@@ -279,6 +279,10 @@ class MountedView:
         """False once the mount is gone."""
         return self._server.is_alive()
 
+    def list_servers(self) -> list[int]:
+        """Return the ids of the threads that answer the kernel."""
+        return [thread for thread in (self._server.native_id, self.software and self.software.server) if thread]
+
     def measure_answering(self) -> float:
         """Return the CPU seconds that the answers to the kernel have taken so far; 0 once the mount is gone."""
         with contextlib.suppress(OSError):

@@ -77,7 +77,7 @@ class SoftwareKeeper:
 
 def _begin(mount: SoftwareMount, view: SharingView, task: BeginTask) -> SharedFolders:
     try:
-        return SharedFolders(mount.begin(view, task))
+        return SharedFolders(mount.begin(view, task), server=mount.server.native_id or 0)
     except ViewFaultError as error:
         return SharedFolders(fault=error.fault)
     except OSError as reason:

@@ -56,6 +56,7 @@ class SoftwareLink:
     Attributes:
         door: reaches the keeper. Only a fork server and its descendants have it.
         folders: those that the view has from the mount.
+        server: see `SharedFolders`.
         fault: why no further task can use the view.
         use: that of the last task.
         on_notice: called on another thread, while the program that has caused the notice waits.
@@ -65,6 +66,7 @@ class SoftwareLink:
 
     def __init__(self, task: BeginTask, process: int) -> None:
         self.folders: list[bytes] = []
+        self.server = 0
         self.fault: ViewFault | None = None
         self.use = SoftwareUse()
         self.on_notice: Callable[[TaskNotice], None] = lambda _: None
@@ -89,7 +91,7 @@ class SoftwareLink:
             raise NoSharingError(shared.fault.detail)
         if shared.fault:
             raise ViewFaultError(shared.fault.kind, shared.fault.detail, shared.fault.path)
-        self.folders = shared.folders
+        self.folders, self.server = shared.folders, shared.server
 
     def attach(self, launcher: LauncherLink) -> None:
         """Put the folders over those of a view that is being served. Raises NoSharingError."""

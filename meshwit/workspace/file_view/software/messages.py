@@ -77,10 +77,15 @@ class FinishTask(msgspec.Struct, frozen=True, tag=2):
 
 
 class SharedFolders(msgspec.Struct, frozen=True, tag=3):
-    """The wanted folders that the mount has now. After `JoinMount`, each comes with a descriptor."""
+    """The wanted folders that the mount has now. After `JoinMount`, each comes with a descriptor.
+
+    Attributes:
+        server: the id of the thread that answers the mount's requests.
+    """
 
     folders: list[bytes] = []
     fault: ViewFault | None = None
+    server: int = 0
 
 
 class WrittenBytecode(msgspec.Struct, frozen=True):

@@ -119,7 +119,8 @@ class SoftwareMount:
             log_requests(self._files, self._files.locate, lambda text, *parts: log_debug(f"software: {text}", *parts))
         owner = shape.user, shape.group
         self._connection = FuseConnection(device, self._files, owner, _RequestScope(self), self._note_error)
-        threading.Thread(target=self._serve, args=(device,), name="meshwit-software", daemon=True).start()
+        self.server = threading.Thread(target=self._serve, args=(device,), name="meshwit-software", daemon=True)
+        self.server.start()
 
     def _serve(self, device: int) -> None:
         try:
