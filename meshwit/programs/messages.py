@@ -160,6 +160,8 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         system: its device's value of `os`.
         answering_s: the part of `seconds` in which its view was computing answers for it.
         handling_s: the CPU time that its device has taken for its files before and after those `seconds`.
+        own_s: the part of `seconds` in which it computed or slept, and did not wait for its view or for a core.
+        core_s: its CPU time, divided by the cores of its device. Both are 0 unless they were measured.
     """
 
     exit_code: int = 0
@@ -191,6 +193,8 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     system: str = ""
     answering_s: float = 0.0
     handling_s: float = 0.0
+    own_s: float = 0.0
+    core_s: float = 0.0
 
     @property
     def status(self) -> int:

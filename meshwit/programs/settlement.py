@@ -148,7 +148,7 @@ class Settlement:
             outcome = f"{NOT_APPLIED}: {reason.strerror or reason}{self._keep_held(run, reply, label, reason)}"
         if not run.restored:
             handling_s = reply.answering_s + reply.handling_s + time.thread_time() - began
-            self.handling.add(handling_s, work_s=reply.seconds - reply.answering_s - reply.stalled_s)
+            self.handling.add(handling_s, work_s=reply.own_s or reply.seconds - reply.answering_s - reply.stalled_s)
         if self._folder.takes_transient and not isinstance(outcome, SettledRun):
             discard_transient(reply.changes, self._folder.store)
         if isinstance(outcome, str):

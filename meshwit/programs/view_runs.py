@@ -20,6 +20,7 @@ import msgspec
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.bench.capabilities import find_arch
+from meshwit.bench.cores import usable_cores
 from meshwit.blob import Blob
 from meshwit.files.blob_store import BlobStore
 from meshwit.files.received_files import PREPARED_RUN
@@ -31,6 +32,7 @@ from meshwit.programs.running_program import RunningProgram, read_errors
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths, list_instruction_sets
 from meshwit.system.mounting.launcher_client import LauncherLink, describe_obstacle
+from meshwit.system.mounting.program_meter import ProgramMeter, ProgramUse
 from meshwit.workspace.entries import Content, ContentPacker, content_size
 from meshwit.workspace.file_view.availability import SWITCH_VARIABLE, NoViewError, ViewAccess
 from meshwit.workspace.file_view.batches.slot_batch import SlotBatch
@@ -64,6 +66,7 @@ class _Job:
     key: object
     caller: CallerProfile
     shape: ViewShape
+    cores: int = dataclasses.field(default_factory=usable_cores)
     runs: int = 0
     live_commits: LiveCommits | None = None
 
@@ -84,6 +87,7 @@ class _KeptView:
         self._used_at = 0.0
         self._can_share = True
         self._batch: SlotBatch | None = None
+        self._meter = ProgramMeter()
 
     def connect(self, access: ViewAccess) -> PeerLink:
         if self._link is None or self._link.access != access:
@@ -205,10 +209,11 @@ class _KeptView:
         reply = RunReply(device=program.host.name, proof=program.proof)
         if view.live:
             view.live.route = _route_live_files(program, job, link)
-        answered_s = view.measure_answering()
+        answered_s, use = view.measure_answering(), ProgramUse()
         with view.keep_leftovers(program.request.job):
             try:
-                reply = program.run(view.private, Path(os.fsdecode(job.caller.folder)), end_at_fault, view.launcher)
+                with self._meter.watch(view.launcher, view.list_servers()) as use:
+                    reply = program.run(view.private, Path(os.fsdecode(job.caller.folder)), end_at_fault, view.launcher)
                 if fault := self._find_fault(program, reply, view, job):
                     view.fail(fault)
                 reply = program.add_output(reply, view.private)
@@ -243,6 +248,9 @@ class _KeptView:
             # The caller should learn of a failure at once, and a blob travels while the next run works.
             if not reply.failure and all(isinstance(content, bytes | None) for content in contents):
                 self._batch.held = self._batch.position
+        asleep_s = max(0.0, use.asleep_share * reply.seconds - stalled_s)  # in a stall, the server sleeps too
+        # The CPU time of several threads can exceed the time that has passed.
+        own_s = min(use.cpu_s + asleep_s, reply.seconds - stalled_s - answering_s)
         return msgspec.structs.replace(
             reply,
             changes=changes,
@@ -252,6 +260,8 @@ class _KeptView:
             stalled_s=stalled_s,
             answering_s=max(0.0, answering_s),
             handling_s=time.thread_time() - ended,
+            own_s=max(own_s, use.cpu_s / job.cores) if use.cpu_s else 0.0,
+            core_s=use.cpu_s / job.cores,
             moved_bytes=fetched_bytes + sum(map(content_size, filter(None, contents))) if remote else 0,
             signal=0 if faulted.is_set() else reply.signal,
             is_unguarded=job.caller.device != _HOME and not view.intercepts_calls,

@@ -19,6 +19,7 @@ It obeys the process at the other end of a socket, which serves the mount:
                                                 -> ("started", pid), then ("ended", code, has_descendants, has_sigill)
     ("release", pid)                            -> nothing; see `_release`
     ("count",)                                  -> ("descendants", whether any are left)
+    ("measure",)                                -> ("measured", the CPU seconds of all ended programs)
     ("clear",)                                  -> ("cleared",), once they are killed
     ("exec", arguments, folder, variables)      -> nothing
 
@@ -32,6 +33,7 @@ import ctypes
 import errno
 import marshal
 import os
+import resource
 import select
 import signal
 import socket
@@ -297,6 +299,10 @@ class ViewLauncher:
 
     def _count(self) -> tuple[str, bool]:
         return "descendants", self._reap()
+
+    def _measure(self) -> tuple[str, float]:
+        used = resource.getrusage(resource.RUSAGE_CHILDREN)
+        return "measured", used.ru_utime + used.ru_stime
 
     def _clear(self) -> tuple[str]:
         """Kill all descendants.

@@ -186,6 +186,10 @@ class LauncherLink:
         _, code, self.has_descendants, self.has_sigill = launcher.receive_message(self._channel)[0]
         return int(code)
 
+    def measure_programs(self) -> float:
+        """Return the CPU seconds of all programs that have ended, with those of their descendants."""
+        return float(self._request(("measure",))[0][1])
+
     def check_descendants(self) -> bool:
         """Whether processes of the last program are still running."""
         self.has_descendants = self.has_descendants and self._request(("count",))[0][1]
