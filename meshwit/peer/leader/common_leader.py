@@ -62,7 +62,7 @@ class Leader(abc.ABC):
         stepped_down: another peer leads now, and there are no effects any more.
         journal_effects: hands out what is to be recorded.
         items: lists its items for people.
-        ledger: accounts for the time of a job; Python calls have none.
+        ledger: accounts for the time of a script, of `each` or of Python calls.
         times: the final account of a script.
         timeline_offset_s: how long after the first stream of its caller this one has started.
     """
@@ -299,7 +299,7 @@ class Leader(abc.ABC):
         runs: Mapping[int, RunTime],
         now: float,
     ) -> None:
-        assert self.ledger is not None and self.timeline is not None
+        assert self.ledger is not None
         if origin.given_at is None and not counted:  # it was counted when it was dropped
             return
         if step.lenders:
@@ -310,7 +310,8 @@ class Leader(abc.ABC):
             numbers, seconds, counted, runs, partial(self.items.find_label, step), self.elapsed(now)
         )
         for lane, begin, length_s, kind in self.ledger.add(origin, tasks, now):
-            self.timeline.add_phase(lane, self.elapsed(begin) + self.timeline_offset_s, length_s, kind)
+            if self.timeline is not None:
+                self.timeline.add_phase(lane, self.elapsed(begin) + self.timeline_offset_s, length_s, kind)
 
     def _count_dropped(self, batches: Iterable[GivenBatch], now: float) -> None:
         for batch in batches:

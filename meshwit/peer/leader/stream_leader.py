@@ -235,7 +235,7 @@ class StreamLeader(Leader):
         """The number by which the caller knows an item: that of a run, or the position in a map."""
         return self._shown_numbers[index] if 0 <= index < len(self._shown_numbers) else index
 
-    def share_times(self, ledger: TimeLedger, timeline: Timeline, offset_s: float) -> None:
+    def share_times(self, ledger: TimeLedger, timeline: Timeline | None, offset_s: float) -> None:
         """Record the attempts of a stream that has started together with those of its caller's other streams."""
         self.ledger, self.timeline, self.timeline_offset_s = ledger, timeline, offset_s
         ledger.home = self._peer
