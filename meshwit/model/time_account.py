@@ -16,6 +16,8 @@ SUMMARY_MIN_S: Final = 2.0
 """A shorter job gets no closing line, since its figures would be mostly noise."""
 LOSS_SHARE_MIN: Final = 0.05
 """A loss that is a smaller share of the job's time is not worth naming."""
+HELPED_SHARE_MAX: Final = 0.9
+"""The mesh has helped if a job took less than this share of the estimate. If higher, the estimate's error decides."""
 
 
 class DeviceTime(msgspec.Struct, frozen=True):
@@ -28,6 +30,8 @@ class DeviceTime(msgspec.Struct, frozen=True):
         transfer_s: waiting for inputs, and for results to reach the leader.
         repeats_s: in attempts that were discarded or retried, or that another attempt overtook.
         idle_s: without a task, while other slots had one.
+        overhead_s: the part of `work_s` in which tasks waited for a file view or for a core.
+        unused_s: the part of `idle_s` in which there still were tasks to begin, but they went to other slots.
     """
 
     name: str
@@ -38,16 +42,25 @@ class DeviceTime(msgspec.Struct, frozen=True):
     transfer_s: Seconds = 0.0
     repeats_s: Seconds = 0.0
     idle_s: Seconds = 0.0
+    overhead_s: Seconds = 0.0
+    unused_s: Seconds = 0.0
 
     def list_losses(self) -> dict[str, float]:
-        """Return the seconds that were not work, by their names in messages."""
+        """Return the seconds that held the job up, by their names in messages."""
         return {
+            "overhead": self.overhead_s,
             "start-up": self.startup_s,
             "slow first tasks": self.slow_first_s,
             "transfer": self.transfer_s,
             "repeats": self.repeats_s,
-            "idle time": self.idle_s,
+            "idle time": self.idle_s - self.unused_s,
         }
+
+    def describe(self) -> str:
+        """List all parts of its time."""
+        parts = self.list_losses() | {"unused": self.unused_s}
+        named = (f"{name} {format_duration(seconds)}" for name, seconds in parts.items() if seconds >= 0.05)
+        return ", ".join([f"work {format_duration(max(0.0, self.work_s - self.overhead_s))}", *named])
 
 
 class TimeAccount(msgspec.Struct, frozen=True):
@@ -55,7 +68,7 @@ class TimeAccount(msgspec.Struct, frozen=True):
 
     Attributes:
         home: the name of the leading device.
-        alone_s: how long that device would have taken by itself; None for the reason in `why_no_estimate`.
+        alone_s: how long that device would have taken without meshwit; None for the reason in `why_no_estimate`.
         outside_s: the time in which no device had a task of the job.
     """
 
@@ -75,15 +88,15 @@ class TimeAccount(msgspec.Struct, frozen=True):
         """Return the closing line; empty for a job that was short, or stayed on one device.
 
         Args:
-            elapsed_s: the time by the clock of a command, whose own share would be the same on one device.
+            elapsed_s: the time by the clock of a command, which includes its own start and end.
         """
         if self.elapsed_s < SUMMARY_MIN_S or not self.is_shared:
             return ""
         elapsed_s = max(elapsed_s, self.elapsed_s)
-        estimate = "no estimate for"
-        if self.alone_s is not None:
-            estimate = f"about {format_duration(self.alone_s + elapsed_s - self.elapsed_s)} on"
+        estimate = "no estimate for" if self.alone_s is None else f"about {format_duration(self.alone_s)} on"
         line = f"took {format_duration(elapsed_s)}; {estimate} {one_line(self.home, 60)} alone"
+        if self.alone_s is not None and elapsed_s >= HELPED_SHARE_MAX * self.alone_s:
+            line += ", so the mesh did not help"
         loss = self._name_largest_loss()
         return f"{line}; largest loss: {loss}" if loss else line
 
@@ -91,12 +104,16 @@ class TimeAccount(msgspec.Struct, frozen=True):
         """Yield the lines that divide the time of each device."""
         if is_complete and (summary := self.summarize()):
             yield summary
+        elif is_complete and self.elapsed_s >= SUMMARY_MIN_S and self.alone_s is not None:
+            estimate = f"about {format_duration(self.alone_s)} without meshwit"
+            yield f"took {format_duration(self.elapsed_s)}, all on {self.home}; {estimate}"
         yield "time of the ended tasks, as a mean over each device's slots:"
         for device in self.devices:
-            losses = (f"{name} {format_duration(lost)}" for name, lost in device.list_losses().items() if lost >= 0.05)
-            yield f"  on {device.name}, " + ", ".join([f"work {format_duration(device.work_s)}", *losses])
+            yield f"  on {device.name}, {device.describe()}"
         if is_complete:  # otherwise it includes the tasks that have not ended
             yield f"  outside tasks, {format_duration(self.outside_s)}"
+        if is_complete and self.alone_s is not None and any(device.overhead_s >= 0.05 for device in self.devices):
+            yield f"overhead is waiting for the file view or a core; the estimate is for an otherwise idle {self.home}"
         if is_complete and self.is_shared and self.why_no_estimate:
             yield f"there is no estimate for {self.home} alone, because {self.why_no_estimate}"
 

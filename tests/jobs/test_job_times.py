@@ -1,7 +1,10 @@
 """What commands say about the time of a job, on two devices. The figures themselves are tested in the ledger's core."""
 
+import contextlib
 import json
 import re
+import subprocess
+import sys
 
 import pytest
 from PIL import Image
@@ -15,6 +18,20 @@ from tests.programs.hosts import Shell, own_devices
 pytestmark = pytest.mark.long
 CLOSING = re.compile(r"took \d.*; (about \d.* on|no estimate for) d0 alone")
 AWAY = "--requires 'not home'"
+SPIN = """
+import os, sys, time
+os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
+while time.process_time() < float(sys.argv[1]):
+    pass
+"""
+MAPS = {
+    "map": "list(meshwit.map(time.sleep, naps))",
+    "pool": "with meshwit.Pool() as pool: pool.map(time.sleep, naps)",
+    "executor": "with meshwit.Executor() as pool: [pool.submit(time.sleep, nap) for nap in naps]",
+    "joblib": """import joblib
+meshwit.register_joblib()
+joblib.Parallel(-1, backend="meshwit")(map(joblib.delayed(time.sleep), naps))""",
+}
 
 
 @pytest.fixture(scope="module")
@@ -22,6 +39,12 @@ def mesh(tmp_path_factory):
     folder = tmp_path_factory.mktemp("times")
     with own_devices(2, folder, "--slots", "1") as made:
         yield Shell(folder / "work", made[0]), *made
+
+
+def read_times(device, title):
+    job = await_job(device, title)
+    with device.host.entered():
+        return ControlClient(*next(iter(runtime_file.list_running(device.home)))).call(f"jobs/{job}/times", dict)
 
 
 @pytest.mark.main_path
@@ -41,11 +64,49 @@ def test_waiting_for_files_in_a_view_is_transfer(mesh):
     shell, laptop, _ = mesh
     shell("head -c 20000000 /dev/urandom >large; echo large >name")
     shell(f"each --title reading {AWAY} 'cksum $(cat {{}})' ::: name")
-    job = await_job(laptop, "reading")
-    with laptop.host.entered():
-        client = ControlClient(*next(iter(runtime_file.list_running(laptop.home))))
-        (device,) = client.call(f"jobs/{job}/times", dict)["devices"]
+    (device,) = read_times(laptop, "reading")["devices"]
     assert device["transfer_s"] > 0  # with a single run, all other waiting is start-up
+
+
+def test_sleep_is_work(mesh):
+    shell, laptop, _ = mesh
+    shell("each --title asleep --requires home 'sleep {} | cat' ::: 3")
+    assert read_times(laptop, "asleep")["alone_s"] > 1  # its CPU time is a hundredth of that
+
+
+def test_waiting_for_a_core_is_overhead(mesh):
+    shell, laptop, _ = mesh
+    (shell.folder / "spin.py").write_text(SPIN)
+    with contextlib.ExitStack() as rivals:
+        for _ in range(4):  # the kernel may divide a core among sessions first
+            rival = subprocess.Popen([sys.executable, "-S", "-c", SPIN, "60"], start_new_session=True)
+            rivals.enter_context(rival)
+            rivals.callback(rival.kill)
+        shell("each --title crowded --requires home python -S spin.py ::: 0.3")
+    times = read_times(laptop, "crowded")
+    (device,) = times["devices"]
+    assert 0.3 <= times["alone_s"] < device["work_s"] / 2  # a busy machine only adds to the latter
+    assert times["alone_s"] == pytest.approx(device["work_s"] - device["overhead_s"], abs=0.01)
+
+
+def test_waiting_for_the_view_is_overhead(mesh):
+    shell, laptop, _ = mesh
+    shell("each --title files --requires home 'mkdir {} && cd {} && seq 8000 | xargs touch' ::: many")
+    (device,) = read_times(laptop, "files")["devices"]
+    assert device["overhead_s"] > device["work_s"] / 2
+
+
+@pytest.mark.parametrize("name", MAPS)
+def test_a_python_map_is_explained_but_prints_nothing(mesh, name):
+    shell, laptop, _ = mesh
+    (shell.folder / f"by_{name}.py").write_text(f"import meshwit, time\nnaps = [0.3] * 16\n{MAPS[name]}\n")
+    done = shell(f"python by_{name}.py")
+    assert (done.stdout, done.stderr) == ("", "")
+    job = max(laptop.get("jobs"), key=lambda job: job["started"])["id"]
+    wait_for(lambda: laptop.job(job)["state"] == "completed", "its end", laptop)
+    first, *lines = laptop.run_ok("explain", job).splitlines()
+    assert CLOSING.match(first) or re.match("took .*, all on d0; about ", first)
+    assert any(re.match(r"  on d\d, work [1-9]", line) for line in lines)
 
 
 def test_a_detached_command(mesh):

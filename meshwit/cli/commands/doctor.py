@@ -69,7 +69,7 @@ def doctor(
         with report_errors(as_json):
             parts = list(bug_report.collect_sections(home, client, findings))
             if job:
-                job_id, placement, _ = explain_placement(job, None, home, on)
+                job_id, placement = explain_placement(job, None, home, on)
                 parts.append(("job.txt", bug_report.describe_job(job_id, placement)))
             pack(bundle or Path(time.strftime("meshwit-report-%Y%m%d-%H%M%S.zip")), parts, yes or not bundle)
     if any(finding.state == "fail" for finding in findings):

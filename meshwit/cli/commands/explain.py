@@ -46,17 +46,13 @@ def explain(
         print("\n".join(sanitize(line) for line in lines))
 
 
-def explain_placement(job: str, item: int | None, home: Path | None, on: str) -> tuple[str, list[str], bool]:
-    """Return the job's id, its leader's explanation, and whether it consists of plain Python calls.
-
-    Raises CommandError and PeerError.
-    """
-    meant, is_python = job, False
+def explain_placement(job: str, item: int | None, home: Path | None, on: str) -> tuple[str, list[str]]:
+    """Return the job's id and its leader's explanation. Raises CommandError and PeerError."""
+    meant = job
     try:
         with peer_for_jobs(home, on) as client:
             view = find_job(job, client)
             meant, first = view.id, first_number(view.kind, is_attached=view.program)
-            is_python = view.kind == "map" and view.program
             lines = client.explain(meant, item and item - first)
             if item and first:
                 lines = [line.replace(f"item {item - first}", f"run {item}") for line in lines]
@@ -64,17 +60,15 @@ def explain_placement(job: str, item: int | None, home: Path | None, on: str) ->
         if not (meant := attempt_log.find_logged_job(meant)):
             raise
         lines = []
-    return meant, lines, is_python
+    return meant, lines
 
 
 def explain_job(job: str, item: int | None, home: Path | None, on: str) -> tuple[str, list[str]]:
     """Return the job's id and the lines of its explanation. Raises CommandError and PeerError."""
-    meant, lines, is_python = explain_placement(job, item, home, on)
+    meant, lines = explain_placement(job, item, home, on)
     attempts = attempt_log.read_attempts(meant)
     if item is None:
         lines += WastedWork(attempts).explain()
     else:
         lines += (line for attempt in attempts if attempt.item == item for line in attempt.describe())
-    if is_python and item is None and not lines:
-        lines = ["no item was repeated", "the time of Python calls is accounted for only in named maps"]
     return meant, lines or ["no item was repeated" if item is None else f"no attempt of item {item} is recorded"]

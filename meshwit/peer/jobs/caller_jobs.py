@@ -57,7 +57,8 @@ class CallerJob:
         self.kind = self.ticket.kind or ("each" if job.name == "Program.Execute" else "map")
         self.is_whole = True
         """False once only persistent events are kept; see `WHOLE_MAX`."""
-        self.ledger = TimeLedger() if self.kind == "each" else None
+        # A build has none, since the steps that its own launchers run would be missing.
+        self.ledger = TimeLedger(has_own_code=self.kind == "map") if self.kind in ("each", "map") else None
         self.timeline = Timeline() if self.kind == "each" else None
         self.times: TimeAccount | None = None
         """The account as of the end of its latest stream."""
@@ -75,7 +76,7 @@ class CallerJob:
             job.ticket = msgspec.structs.replace(self.ticket, part_of=self.id)
         self.feed.log.drop_end()
         late_s = job.started - self.started
-        if self.ledger and self.timeline:
+        if self.ledger:
             leader.share_times(self.ledger, self.timeline, late_s)
 
         def report(event: events.JobEvent) -> None:

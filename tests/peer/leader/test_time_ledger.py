@@ -1,6 +1,7 @@
 """A job's account of its time, against simulated devices whose delays are known, and against the same job alone."""
 
 import heapq
+import itertools
 import math
 import random
 from typing import NamedTuple
@@ -12,7 +13,7 @@ from leader_harness import LeaderHarness, grid
 from meshwit import events
 from meshwit.model.time_account import TimeAccount
 from meshwit.peer.leader.progress.explanations import explain
-from meshwit.peer.leader.progress.reported_times import list_task_times, read_run_times
+from meshwit.peer.leader.progress.reported_times import RunTime, list_task_times, read_run_times
 from meshwit.peer.leader.progress.time_ledger import ReportOrigin, TaskTime, TimeLedger
 from meshwit.peer.protocol.items import describe_overdue
 from meshwit.peer.protocol.timeline import REPEATED, STARTUP, TimelineWindow
@@ -51,8 +52,70 @@ def simulate(lengths, jobs=math.inf, **devices):
 def test_closing_line():
     account = simulate([1.0] * 40, laptop=Device(), den=Device(startup_s=12))
     assert account.summarize() == "took 26 s; about 40 s on laptop alone; largest loss: 12 s of start-up on den"
-    assert account.summarize(28).startswith("took 28 s; about 42 s on")
+    assert account.summarize(28).startswith("took 28 s; about 40 s on laptop alone;")
+    assert account.summarize(37).startswith("took 37 s; about 40 s on laptop alone, so the mesh did not help;")
     assert not simulate([1.0] * 40, laptop=Device()).summarize()
+
+
+def run_programs(reply, *, count=8, slots=1, names=("laptop", "den"), has_own_code=False):
+    """Each slot makes `count` equal runs, with a second of set-up. Five seconds pass before the first."""
+    ledger = TimeLedger("laptop", has_own_code=has_own_code)
+    ledger.start(0.0)
+    runs, now = read_run_times([0], [(msgspec.msgpack.encode(reply), [])]), 5.0
+    for _ in range(count):
+        begin, now = now, now + reply.seconds + 1
+        for name, worker in itertools.product(names, range(slots)):
+            tasks = list_task_times([0], [reply.seconds + 1], [0], runs, lambda _: None, now)
+            ledger.add(ReportOrigin(name, worker, slots, "Run", 1, begin), tasks, now)
+    return ledger.account(now, is_complete=True)
+
+
+def test_the_estimate_leaves_out_set_up_overhead_and_the_time_outside_runs():
+    account = run_programs(RunReply(seconds=4, own_s=1, core_s=1))
+    assert account.summarize() == (
+        "took 45 s; about 16 s on laptop alone, so the mesh did not help; largest loss: 24 s of overhead on laptop"
+    )
+    assert "  on laptop, work 8.0 s, overhead 24 s, start-up 8.0 s" in account.explain(is_complete=True)
+    assert account.devices[0].work_s == 32
+
+
+def test_the_time_of_a_script_between_its_tasks_stays():
+    assert run_programs(RunReply(seconds=4, own_s=1, core_s=1), has_own_code=True).alone_s == 21
+
+
+@pytest.mark.parametrize(("core_s", "alone_s"), [(0.001, 16), (0.25, 16), (0.5, 32)], ids=["asleep", "4", "2 cores"])
+def test_slots_help_only_as_far_as_there_are_cores(core_s, alone_s):
+    assert run_programs(RunReply(seconds=2, own_s=1, core_s=core_s), slots=4).alone_s == alone_s
+
+
+def test_a_run_that_was_not_measured_counts_whole():
+    assert run_programs(RunReply(seconds=4)).alone_s == 64
+
+
+def test_a_job_that_stayed_at_home_has_an_estimate_only_in_its_explanation():
+    account = run_programs(RunReply(seconds=4, own_s=1, core_s=1), names=["laptop"])
+    assert not account.summarize()
+    assert next(account.explain(is_complete=True)) == "took 45 s, all on laptop; about 8.0 s without meshwit"
+
+
+@pytest.mark.parametrize("counts", [True, False], ids=["passed over", "excluded"])
+@pytest.mark.parametrize("is_closed", [True, False])
+def test_a_device_that_got_no_further_tasks_is_not_blamed(counts, is_closed):
+    ledger = TimeLedger("laptop")
+    ledger.start(0.0)
+    ledger.add(ReportOrigin("den", 0, 1, "Work", 1, 0.0), [TaskTime(1, 1.0, counts)], 1.0)
+    for begin in range(40):
+        ledger.add(ReportOrigin("laptop", 0, 1, "Work", 1, begin), [TaskTime(1, 1.0)], begin + 1.0)
+    if is_closed:
+        ledger.close_step(1)
+    account = ledger.account(40.0, is_complete=True)
+    assert account.summarize().endswith("on laptop alone, so the mesh did not help")
+    assert (account.devices[1].idle_s, account.devices[1].unused_s) == (39, 39)
+
+
+def test_waiting_for_a_last_long_task_is_idle_time():
+    account = simulate([1.0, 1.5, 1.0, 1.0, 8.0], laptop=Device(), den=Device())
+    assert account.summarize().endswith("7.5 s of idle time on den")
 
 
 @pytest.mark.parametrize(
@@ -68,7 +131,8 @@ def test_the_loss_is_named_and_the_parts_add_up(den, loss):
     assert account.summarize().endswith(loss)
     assert account.alone_s == pytest.approx(89)
     for device in account.devices:
-        assert device.work_s + sum(device.list_losses().values()) == pytest.approx(account.elapsed_s, abs=0.01)
+        parts_s = device.work_s - device.overhead_s + device.unused_s + sum(device.list_losses().values())
+        assert parts_s == pytest.approx(account.elapsed_s, abs=0.01)
 
 
 def test_a_limit_on_runs_applies_to_one_device_too():
@@ -156,11 +220,13 @@ def test_a_hanging_item_is_named_and_counts_as_a_repeat_when_its_device_is_lost(
 
 
 @pytest.mark.parametrize("seconds", [math.nan, math.inf, -5.0, 1e30])
-def test_absurd_durations_leave_a_valid_account(seconds):
+@pytest.mark.parametrize("is_program", [False, True])
+def test_absurd_durations_leave_a_valid_account(seconds, is_program):
+    runs = {0: RunTime(seconds, own_s=seconds, core_s=seconds)} if is_program else {}
     ledger = TimeLedger("laptop")
     ledger.start(0.0)
     for name in ("laptop", "den"):
-        tasks = list_task_times([0], [seconds], [0], {}, lambda _: None, 5.0)
+        tasks = list_task_times([0], [seconds], [0], runs, lambda _: None, 5.0)
         ledger.add(ReportOrigin(name, 0, 1, "Work", 1, 0.0), tasks, 5.0)
     account = ledger.account(5.0, is_complete=True)
     assert msgspec.json.decode(msgspec.json.encode(account), type=TimeAccount).devices[1].work_s <= 5

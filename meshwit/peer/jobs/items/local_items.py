@@ -99,7 +99,7 @@ class LocalItems:
         }
 
     def read_times(self, job: str) -> TimeAccount:
-        """Where the time of an attached command of this device went."""
+        """Where the time of an attached command or a Python program of this device went."""
         run = self._known.callers.find(job)
         if run is None or (times := run.read_times() if run.open else run.times) is None:
             raise PeerError(f"this device has no times of an attached command {job}", f"see: meshwit explain {job}")

@@ -22,6 +22,8 @@ class RunTime(msgspec.Struct, frozen=True):
     seconds: float = 0.0
     stalled_s: float = 0.0
     moved_bytes: int = 0
+    own_s: float = 0.0
+    core_s: float = 0.0
 
     @property
     def serving_s(self) -> float:
@@ -80,7 +82,11 @@ def list_task_times(
         run = runs.get(number, RunTime(task_s))
         run_s = _bound(run.seconds, task_s)
         stalled_s = _bound(run.stalled_s, run_s)
-        tasks.append(TaskTime(1, task_s, number in counted, task_s - run_s, stalled_s, key_of(number), run.serving_s))
+        task = TaskTime(1, task_s, number in counted, task_s - run_s, stalled_s, key_of(number), run.serving_s)
+        if run.core_s > 0:
+            own_s = _bound(run.own_s, run_s - stalled_s)
+            task = task._replace(overhead_s=run_s - stalled_s - own_s, core_s=_bound(run.core_s, own_s))
+        tasks.append(task)
     return tasks
 
 

@@ -1,8 +1,8 @@
-"""Estimates how long a step would take on the leading device alone, and how uncertain that is. Core.
+"""Estimates how long a step would take on the leading device without meshwit, and how uncertain that is. Core.
 
-The items that ran elsewhere are charged at the pace that the leading device showed on its own items. That is a ratio
-estimate from a sample, so its standard error follows from how much the items vary. Benchmark scores are not used: they
-say little about a user's program.
+All items are charged at the pace that the leading device showed on its own items, without their set-up and overhead.
+That is a ratio estimate from a sample, so its standard error follows from how much the items vary. Benchmark scores
+are not used: they say little about a user's program.
 """
 
 from __future__ import annotations
@@ -44,12 +44,15 @@ class BusyTime:
 
 
 class Sample(NamedTuple):
-    """Items that counted. `units` is their expected work, and `is_first` marks the first report of a process."""
+    """Items that counted. `units` is their expected work, and `is_first` marks the first report of a process.
+
+    `work_s` is without overhead. See `TaskTime` for `core_s`.
+    """
 
     items: int
     units: float
     work_s: float
-    overhead_s: float
+    core_s: float
     is_first: bool
 
 
@@ -59,7 +62,7 @@ class _Sums:
     items: int = 0
     units: float = 0.0
     work_s: float = 0.0
-    overhead_s: float = 0.0
+    core_s: float = 0.0
     squares: float = 0.0
 
     def add(self, sample: Sample, sign: int = 1) -> None:
@@ -67,7 +70,7 @@ class _Sums:
         self.items += sign * sample.items
         self.units += sign * sample.units
         self.work_s += sign * sample.work_s
-        self.overhead_s += sign * sample.overhead_s
+        self.core_s += sign * sample.core_s
         self.squares += sign * sample.work_s**2 / sample.units
 
     @property
@@ -110,11 +113,10 @@ class DeviceSamples:
         return sum(map(self._find_excess_s, self.firsts))
 
     def total(self) -> _Sums:
-        """Sum all samples, with the excess of slow first tasks as overhead."""
+        """Sum all samples, without the excess of slow first tasks."""
         sums = replace(self.later)
         for first in self.firsts:
-            excess_s = self._find_excess_s(first)
-            sums.add(first._replace(work_s=first.work_s - excess_s, overhead_s=first.overhead_s + excess_s))
+            sums.add(first._replace(work_s=first.work_s - self._find_excess_s(first)))
         return sums
 
     def _find_excess_s(self, first: Sample) -> float:
@@ -137,6 +139,7 @@ class StepSamples:
         busy: when any slot had one of its tasks; `slot_s` is the sum over the slots.
         home_slots: the most that the leading device has granted.
         serving_s: what the files of the others have cost that device, and so have slowed its own tasks.
+            It matters only where their overhead was not measured.
     """
 
     def __init__(self) -> None:
@@ -145,23 +148,29 @@ class StepSamples:
         self.slot_s = self.serving_s = 0.0
         self.home_slots = 1
 
+    def is_estimated(self, home: str) -> bool:
+        """Whether its time may differ from that without meshwit. Otherwise it can overlap with other steps."""
+        return any(name != home or samples.total().core_s > 0 for name, samples in self.devices.items())
+
     def estimate(self, home: str) -> SoloEstimate | None:
         """Return the estimate; None if the leading device has finished no item."""
-        if self.devices.keys() <= {home} or self.busy.seconds <= 0 or self.slot_s <= 0:
+        if not self.is_estimated(home) or self.busy.seconds <= 0 or self.slot_s <= 0:
             return SoloEstimate()
         others = {name: sums for name, samples in self.devices.items() if (sums := samples.total()).count}
         if (own := others.pop(home, None)) is None:
             return None
         variance = _pool_variance(own, others.values())
-        own.work_s -= min(self.serving_s, own.work_s * SERVING_SHARE_MAX)
+        if not own.core_s:
+            own.work_s -= min(self.serving_s, own.work_s * SERVING_SHARE_MAX)
         moved_units = sum(sums.units for sums in others.values())
         moved_items = sum(sums.items for sums in others.values())
-        later = self.devices[home].later
-        total_s = own.work_s + own.overhead_s + own.pace * moved_units
-        total_s += moved_items * later.overhead_s / max(1, later.items)
+        slow_first_s = self.devices[home].slow_first_s
+        total_s = own.work_s + slow_first_s + own.pace * moved_units
         variance *= moved_units**2 / max(own.units, 1e-12) + moved_units
         error_s = own.pace * math.sqrt(max(0.0, variance)) + self._estimate_warmup_error_s(home)
         slots = self._count_usable_slots(own.items + moved_items)
+        if own.core_s > 0:  # the waits for a core that were left out would return if there are too few
+            slots = min(slots, max(1.0, (own.work_s + slow_first_s) / own.core_s))
         return SoloEstimate(total_s / slots - self.busy.seconds, error_s / slots)
 
     def _count_usable_slots(self, items: int) -> float:

@@ -37,6 +37,8 @@ class TaskTime(NamedTuple):
         seconds: includes `setup_s` around a program, and the `stalled_s` in which that waited for files.
         key: names a run. If it is reported again, its caller has discarded this attempt.
         serving_s: see `RunTime`.
+        overhead_s: a further part of `seconds`, in which they waited for a view or a core.
+        core_s: their CPU time, divided by the cores of their device; 0 if it was not measured.
     """
 
     items: int
@@ -46,6 +48,8 @@ class TaskTime(NamedTuple):
     stalled_s: float = 0.0
     key: Hashable = None
     serving_s: float = 0.0
+    overhead_s: float = 0.0
+    core_s: float = 0.0
 
 
 class ReportOrigin(NamedTuple):
@@ -81,30 +85,49 @@ class _Device:
 
     slots: int = 1
     work_s: float = 0.0
+    overhead_s: float = 0.0
     startup_s: float = 0.0
     slow_first_s: float = 0.0
     transfer_s: float = 0.0
     repeats_s: float = 0.0
+    tail_s: float = 0.0
     dropped_at: float = -math.inf
     free_at: dict[int, float] = field(default_factory=dict)
     started: set[tuple[int, str]] = field(default_factory=set)
 
 
+@dataclass
+class _Tail:
+    """The end of a step, when no item is left to begin. `ends` has the last result of each device that counted."""
+
+    begin: float = -math.inf
+    ends: dict[str, float] = field(default_factory=dict)
+
+    def measure(self, name: str) -> float:
+        """Return its length if the device worked until it began. Otherwise that device was passed over."""
+        return max(self.ends.values()) - self.begin if self.ends.get(name, -math.inf) > self.begin else 0.0
+
+
 class TimeLedger:
-    """That of one job. `home` is the name of the leading device.
+    """That of one job.
+
+    Args:
+        home: the name of the leading device.
+        has_own_code: a script or a Python program runs between the tasks, as it would without meshwit.
 
     Attributes:
         obstacle: why no estimate is possible, whatever the samples say.
     """
 
-    def __init__(self, home: str = "") -> None:
-        self.home = home
+    def __init__(self, home: str = "", *, has_own_code: bool = True) -> None:
+        self.home, self._has_own_code = home, has_own_code
         self.obstacle = ""
         self._began: float | None = None
         self._earlier_s = 0.0
         self._busy = BusyTime()
         self._devices: defaultdict[str, _Device] = defaultdict(_Device)
         self._steps: defaultdict[int, StepSamples] = defaultdict(StepSamples)
+        self._tails: defaultdict[int, _Tail] = defaultdict(_Tail)
         self._revocable: OrderedDict[Hashable, tuple[int, Sample, LostTime]] = OrderedDict()
         self._closed = SoloEstimate()
         self._closed_busy_s = 0.0
@@ -137,9 +160,12 @@ class TimeLedger:
         self._note_busy(origin, begin, now)
         for task in tasks:
             phases += self._revoke(task.key)
-            phases += self._add_task(origin, task, at, wait_s, is_first=is_first)
+            phases += self._add_task(origin, task, at, is_first=is_first)
+            if origin.step is not None and task.counts:
+                tail = self._tails[origin.step]
+                tail.begin, tail.ends[origin.device] = max(tail.begin, begin), now
             at += task.seconds
-            wait_s, is_first = 0.0, False
+            begin, is_first = at, False
         return [phase for phase in phases if phase.length_s >= PHASE_MIN_S]
 
     def add_dropped(self, name: str, slots: int, begin: float, now: float) -> None:
@@ -154,9 +180,11 @@ class TimeLedger:
         """Keep only the totals of a step that has ended."""
         if (step := self._steps.pop(number, None)) is None:
             return
+        tail = self._tails.pop(number, _Tail())
         for name, samples in step.devices.items():
             self._devices[name].slow_first_s += samples.slow_first_s
-        if step.devices.keys() - {self.home}:
+            self._devices[name].tail_s += tail.measure(name)
+        if step.is_estimated(self.home):
             self._closed_busy_s += step.busy.seconds
         if (estimate := step.estimate(self.home)) is None:
             self._unsampled_s += step.busy.seconds
@@ -170,7 +198,11 @@ class TimeLedger:
         if self._began is None or not self._devices:
             return None
         led_s = now - self._began
-        alone = self._estimate(led_s) if is_complete else "the job has not completed"
+        alone = (
+            self._estimate(led_s if self._has_own_code else self._busy.seconds)
+            if is_complete
+            else "the job has not completed"
+        )
         names = sorted(self._devices, key=lambda name: (name != self.home, -self._devices[name].work_s))
         return TimeAccount(
             elapsed_s=_round(self._earlier_s + led_s),
@@ -192,9 +224,7 @@ class TimeLedger:
         if origin.device == self.home:
             step.home_slots = max(step.home_slots, origin.slots)
 
-    def _add_task(
-        self, origin: ReportOrigin, task: TaskTime, at: float, wait_s: float, *, is_first: bool
-    ) -> list[LostTime]:
+    def _add_task(self, origin: ReportOrigin, task: TaskTime, at: float, *, is_first: bool) -> list[LostTime]:
         device, lane = self._devices[origin.device], (origin.device, origin.worker)
         work_s = max(0.0, task.seconds - task.setup_s - task.stalled_s)
         device.startup_s += task.setup_s
@@ -210,8 +240,9 @@ class TimeLedger:
             self._repeated_s += work_s
             return [*phases, repeat]
         device.work_s += work_s
+        device.overhead_s += task.overhead_s
         if samples is not None and origin.step is not None:
-            sample = Sample(task.items, task.items * origin.units, work_s, wait_s + task.setup_s, is_first)
+            sample = Sample(task.items, task.items * origin.units, work_s - task.overhead_s, task.core_s, is_first)
             samples.add(sample)
             self._steps[origin.step].serving_s += task.serving_s
             if task.key is not None:
@@ -226,13 +257,14 @@ class TimeLedger:
         step, sample, repeat = self._revocable.pop(key)
         name = repeat.lane[0]
         self._steps[step].devices[name].remove(sample)
-        self._devices[name].work_s -= sample.work_s
-        self._devices[name].repeats_s += sample.work_s
+        self._devices[name].work_s -= repeat.length_s
+        self._devices[name].overhead_s -= repeat.length_s - sample.work_s
+        self._devices[name].repeats_s += repeat.length_s
         self._repeated_s += sample.work_s
         return [repeat]
 
     def _estimate(self, elapsed_s: float) -> float | str:
-        """Return the seconds on the leading device alone, or why they are unknown."""
+        """Return the seconds on the leading device without meshwit, or why they are unknown."""
         if self.obstacle:
             return self.obstacle
         alone_s, error_s, unsampled_s = elapsed_s + self._closed.extra_s, self._closed.error_s, self._unsampled_s
@@ -257,6 +289,8 @@ class TimeLedger:
         slow_first_s = device.slow_first_s
         slow_first_s += sum(step.devices[name].slow_first_s for step in self._steps.values() if name in step.devices)
         occupied_s = device.work_s + device.startup_s + device.transfer_s + device.repeats_s
+        idle_s = self._busy.seconds - occupied_s / device.slots
+        tail_s = device.tail_s + sum(tail.measure(name) for tail in self._tails.values())
         return DeviceTime(
             name=name,
             slots=device.slots,
@@ -265,7 +299,9 @@ class TimeLedger:
             slow_first_s=_round(slow_first_s / device.slots),
             transfer_s=_round(device.transfer_s / device.slots),
             repeats_s=_round(device.repeats_s / device.slots),
-            idle_s=_round(self._busy.seconds - occupied_s / device.slots),
+            idle_s=_round(idle_s),
+            overhead_s=_round(device.overhead_s / device.slots),
+            unused_s=_round(idle_s - tail_s),
         )
 
 
