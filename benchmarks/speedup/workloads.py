@@ -77,6 +77,7 @@ WORKLOADS = {
     ),
     "photos": _script(80, f"{_MAKE} photos; cp {HERE}/programs/photos.wit .", "photos.wit"),
 }
+ESTIMATED_WORKLOADS = WORKLOADS | {"naps": _per_file(24, "logs", "sleep 0.4; cksum {} > out/{/}", "out/{/}")}
 
 
 def _away(name: str, count: int) -> Workload:
