@@ -247,7 +247,9 @@ class JobRun:
             "Adaptive", self._sent, complete=bool(self._sent), config=config, has_side_effects=not job.may_duplicate
         )
         self.workers = {name: _Worker(self, PeerId(name), device) for name, device in devices.items()}
-        self._home_bytes_per_s = devices[HOME].bytes_per_s if HOME in devices else math.inf
+        home = devices.get(HOME, Device())
+        # The peer gets its fair share of the cores, like each task.
+        self._home_bytes_per_s = min(home.bytes_per_s, SERVED_BYTES_PER_S * home.slots / (home.slots + 1))
         for worker in self.workers.values():
             prior = RatePrior(worker.device.score or worker.device.speed)
             self.scheduler.peer_joined(worker.peer, worker.device.slots, prior, 0.0, is_home=worker.peer == HOME)
@@ -291,7 +293,7 @@ class JobRun:
                 return
             now = self.simulation.now
             worker.link_free_at = max(now, worker.link_free_at) + piece / worker.device.bytes_per_s
-            self._link_free_at = max(now, self._link_free_at) + piece / min(self._home_bytes_per_s, SERVED_BYTES_PER_S)
+            self._link_free_at = max(now, self._link_free_at) + piece / self._home_bytes_per_s
             self.simulation.at(
                 max(worker.link_free_at, self._link_free_at) + worker.device.latency_s, serve, piece, pieces
             )

@@ -172,6 +172,11 @@ class Holder:
         """True if it has finished an item, and so has started."""
         return self.rate.whole.count > 0
 
+    def is_working(self, now: float, for_s: float = 0.0) -> bool:
+        """True if it seems to run a task that has begun at least that long ago, and is not waiting for anything."""
+        begun = (batch for batch in self.running.values() if batch.started_at <= now - for_s)
+        return not self.costs.has_failed_start and any(not batch.is_waiting(now) for batch in begun)
+
     def list_waiting(self, now: float) -> list[GivenBatch]:
         """The batches that wait for their inputs, or for the peer to start."""
         return [each for each in self.batches() if each.is_waiting(now)]
@@ -180,7 +185,8 @@ class Holder:
         """Put a batch at the end of its queue."""
         if not self.held:
             self.heard_at = now
-        self.costs.given_at = min(self.costs.given_at, now)
+        if not self.has_results:
+            self.costs.add_start(now)
         self.queue[batch.number] = self._slotless[batch.number] = batch
         self.fill_slots(now)
 
@@ -293,7 +299,6 @@ class StepAssignments:
             return
         owner.running[batch.number] = batch
         owner.free_at = None
-        owner.costs.begun_at = min(owner.costs.begun_at, now)
         batch.started_at = batch.since = self.batch_started[batch.number] = now
 
     def primary_of(self, item: int) -> int:

@@ -128,13 +128,12 @@ class Forecast:
 
     def start_s(self, holder: Holder, now: float) -> float:
         """Seconds until a peer is ready."""
-        if not self.config.weighs_costs:
+        since = holder.costs.starting_since
+        if not self.config.weighs_costs or (since is None and holder.has_results) or holder.is_working(now):
             return 0.0
-        wait_s = max(0.0, holder.costs.ready_at - now)
-        if holder.costs.begun_at <= now or holder.has_results:
-            return wait_s
-        waited_s = now - next(iter(holder.queue.values())).given_at if holder.queue else 0.0
-        return max(wait_s, START_RATIO * waited_s, 0.0 if holder is self.home else ASSUMED_START_S)
+        return max(
+            0.0 if holder is self.home else ASSUMED_START_S, 0.0 if since is None else START_RATIO * (now - since)
+        )
 
     def return_s(self, holder: Holder) -> float:
         """Seconds from the end of a task until its result has arrived. At first, it counts as large as its inputs."""
@@ -147,18 +146,14 @@ class Forecast:
     def pays(self, holder: Holder, now: float) -> bool:
         """False if serving an item to a peer would take the caller's device longer than running it."""
         home, serving_s = self.home, self.serving_s(holder)
-        if (
-            home is None
-            or home is holder
-            or home.frozen
-            or not home.slots
-            or serving_s < self._item_work * self.pace_s(home)
-        ):
+        if not serving_s or home is None or home is holder or home.frozen or not home.slots:
             return True
-        # Its tasks may hang.
-        return serving_s < min(
-            (self.remaining_s(batch, now) / batch.left for batch in home.running.values()), default=0
-        )
+        # Its tasks may seem slower than they are, since serving competes with them for the cores.
+        limit_s = serving_s * (home.slots + 1) / home.slots
+        if limit_s < self._item_work * self.pace_s(home):
+            return True
+        late_s = (self.remaining_s(batch, now) / batch.left for batch in home.running.values())  # they may hang
+        return limit_s < min(late_s, default=0.0)
 
     def task_s(self, holder: Holder, work: float) -> float:
         """Seconds that further work would take on a peer, on the late side."""
@@ -196,8 +191,8 @@ class Forecast:
 
     def prefetches(self, holder: Holder) -> bool:
         """True if tasks are so short that waiting for the next costs more than placing it early."""
-        if not holder.has_results and self.home not in (None, holder):
-            return False  # it is not known yet whether it helps
+        if not holder.has_results and self.home is not None and len(self.holders) > 1:
+            return False  # the items that wait for a slot let other peers warm up
         if not self.rates.measured or not self.pending.count:
             return True
         wait_s = self.round_trip_s(holder) + self.return_s(holder)

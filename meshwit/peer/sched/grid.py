@@ -357,7 +357,7 @@ class GridScheduler:
         if (taker := self._stragglers.choose_restart(batch, now)) is None:
             return None
         if stall.is_startup:
-            holder.costs.add_failed_start(now - stall.waited_s, now)
+            holder.costs.add_failed_start(now)
         self._reports.put_back(holder, [item], now)
         return self._give_to_other(item, self._holders.keys() - {taker.peer}, Reason.RECALLED, now)
 
@@ -377,7 +377,7 @@ class GridScheduler:
     def try_elsewhere(
         self, peer: PeerId, items: Sequence[int], unfit: Callable[[int], Set[PeerId]], now: float
     ) -> list[Effect]:
-        """Reassign each item that failed on a peer to the least loaded eligible peer, if any.
+        """Reassign each item that failed on a peer to the eligible peer that would end it first, if any.
 
         Args:
             unfit: returns the peers to exclude for an item, such as those where it failed.
@@ -407,9 +407,10 @@ class GridScheduler:
         others = [each for each in self._forecast.working() if each.peer not in unfit]
         if not others or self.assignments.states[item] != ItemState.PENDING:
             return []
-        other = min(others, key=lambda each: each.held_work * self._forecast.pace_s(each) / each.slots)
+        work = self._pending.work_of((item,))
+        other = min(others, key=lambda each: self._forecast.end_of(each, work, now))
         self._pending.remove(item)
-        given = self._assignment.give(other, [item], self._pending.work_of((item,)), reason, now)
+        given = self._assignment.give(other, [item], work, reason, now)
         # The item stays there, since its first peer may be free. A requeued one stays only if it can start at once.
         self.assignments.batches[given.batch].is_pinned = (
             reason is not Reason.REQUEUED or len(other.running) < other.slots

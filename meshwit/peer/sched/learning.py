@@ -55,13 +55,13 @@ def has_only_first_tasks(holder: Holder) -> bool:
 def learn_costs(forecast: Forecast, batch: GivenBatch, seconds: Sequence[float], costs: TaskCosts, now: float) -> None:
     """Measure the costs of a peer by a report on one of its batches. Call this before the items are settled."""
     holder = batch.owner
-    holder.costs.proven_at, holder.costs.ready_at = min(holder.costs.proven_at, now), -math.inf
+    holder.costs.add_result(now)
     if holder is forecast.home or is_outsider(holder.peer):  # a lender's results are held back for verification
         return
     link_s, is_first = costs.stalled_s / len(seconds) / batch.sharers, not batch.started_at >= holder.costs.proven_at
     batch.stall, batch.stalled_until = NO_STALL, -math.inf
     if not forecast.config.item_bytes and (not is_first or link_s < forecast.link_s(holder)):
-        holder.costs.add_link(max(link_s, forecast.config.send_s / _LINK_RATIO_MAX))
+        holder.costs.add_link(_bound_link_s(forecast, holder, link_s))
     if not is_first:
         holder.costs.add_serving(costs.serving_s / len(seconds))
         if len(seconds) == len(batch.items):
@@ -76,9 +76,7 @@ def learn_begin(forecast: Forecast, batch: GivenBatch, now: float) -> None:
     batch.ready_at = min(batch.ready_at, now)
     link_s = max(0.0, now - batch.slot_at - forecast.round_trip_s(holder)) / len(batch.items) / batch.sharers
     if batch.slot_at == batch.given_at or link_s > forecast.link_s(holder):  # otherwise they came while it was queued
-        # A longer wait for small items is that for a new process.
-        slowest_s = _LINK_RATIO_MAX * config.send_s * forecast.slowdown(holder)
-        holder.costs.add_link(min(max(link_s, config.send_s / _LINK_RATIO_MAX), slowest_s))
+        holder.costs.add_link(_bound_link_s(forecast, holder, link_s))
 
 
 def learn_stall(forecast: Forecast, batch: GivenBatch, stall: Stall, now: float) -> None:
@@ -86,22 +84,31 @@ def learn_stall(forecast: Forecast, batch: GivenBatch, stall: Stall, now: float)
     holder = batch.owner
     batch.stall, holder.free_at = stall, None
     batch.stalled_until = now + _REPORT_SLACK * stall.interval_s
-    if not stall.is_startup:
+    if stall.is_startup:
+        holder.costs.add_start(now - stall.waited_s)
+    else:
         _learn_least_wait(forecast, batch, stall.waited_s, now)
 
 
 def learn_return(forecast: Forecast, batch: GivenBatch, now: float) -> None:
     """Note that a peer has returned a batch that it could not begin although it had a slot."""
-    if batch.started or batch.owner.costs.begun_at > now:
-        batch.owner.costs.add_failed_start(batch.slot_at, now)
-    else:
+    if batch.started or not batch.owner.has_results:
+        batch.owner.costs.add_failed_start(batch.slot_at)
+    if not batch.started and forecast.config.item_bytes:
         _learn_least_wait(forecast, batch, (now - batch.slot_at) / len(batch.items), now)
 
 
 def _learn_least_wait(forecast: Forecast, batch: GivenBatch, waited_s: float, now: float) -> None:
     holder = batch.owner
     batch.sharers = max(batch.sharers, len(holder.list_waiting(now)))
-    holder.costs.link_s = max(forecast.link_s(holder), waited_s / batch.sharers)
+    holder.costs.link_s = max(forecast.link_s(holder), _bound_link_s(forecast, holder, waited_s / batch.sharers))
+
+
+def _bound_link_s(forecast: Forecast, holder: Holder, link_s: float) -> float:
+    """A long wait for items that are known to be small is that for a new process."""
+    config = forecast.config
+    slowest_s = _LINK_RATIO_MAX * config.send_s * forecast.slowdown(holder) if config.item_bytes else math.inf
+    return min(max(link_s, config.send_s / _LINK_RATIO_MAX), slowest_s)
 
 
 def learn_pace(forecast: Forecast, holder: Holder, seconds: Sequence[float], works: Sequence[float] | None) -> None:
@@ -126,7 +133,7 @@ def expire_measurements(forecast: Forecast, item_work: float, now: float, *, is_
         if holder.held or not is_measured or is_outsider(holder.peer) or not forecast.rates.measured:
             continue
         # All peers are served by one device.
-        cost_s = max(item_work * forecast.pace_s(holder), forecast.serving_s(holder) * forecast.slots)
+        cost_s = max(forecast.turnaround_s(holder, item_work), forecast.serving_s(holder) * forecast.slots)
         patience = (0.0 if is_new_round else 1.0) if has_only_first_tasks(holder) else EXPIRY_RATIO
         is_passed_over = any(other.costs.active_at > holder.costs.active_at for other in forecast.working())
         if is_passed_over and now - holder.costs.active_at >= patience * cost_s:

@@ -34,26 +34,38 @@ class PeerCosts:
     """The measured costs of one peer in one step.
 
     Attributes:
-        ready_at: when it is expected to have started, after it could not begin a task.
+        starting_since: when it got its first task, or a later one that it could not begin; None after a result.
+        has_failed_start: a task has waited for it in vain since then, so only a result shows that it has started.
         link_s: how long the inputs of one item take on its link; None before the first measurement.
         return_s: how long its results take to arrive after their tasks have ended; None as for `link_s`.
         serving_s: the processor time that the files of one item take on the caller's device.
-        given_at, begun_at, proven_at: when it first got a batch, began one, and sent a result; infinite until then.
+        proven_at: when its first result came; infinite until then.
         active_at: when it last had a batch.
     """
 
-    __slots__ = ("active_at", "begun_at", "given_at", "link_s", "proven_at", "ready_at", "return_s", "serving_s")
+    __slots__ = ("active_at", "has_failed_start", "link_s", "proven_at", "return_s", "serving_s", "starting_since")
 
     def __init__(self) -> None:
         self.link_s: float | None = None
         self.return_s: float | None = None
         self.serving_s = 0.0
-        self.given_at = self.begun_at = self.proven_at = math.inf
-        self.active_at = self.ready_at = -math.inf
+        self.starting_since: float | None = None
+        self.has_failed_start = False
+        self.proven_at = math.inf
+        self.active_at = -math.inf
 
-    def add_failed_start(self, since: float, now: float) -> None:
-        """Note that a task has waited in vain. The peer warms up without it, and is expected to need as long again."""
-        self.ready_at = 2 * now - (since if self.proven_at < math.inf else self.given_at)
+    def add_start(self, since: float) -> None:
+        """Note that it has been starting since that time, if not for longer."""
+        self.starting_since = since if self.starting_since is None else min(since, self.starting_since)
+
+    def add_failed_start(self, since: float) -> None:
+        """Like `add_start`, for a task that has left again."""
+        self.add_start(since)
+        self.has_failed_start = True
+
+    def add_result(self, now: float) -> None:
+        """Note that it has started."""
+        self.proven_at, self.starting_since, self.has_failed_start = min(self.proven_at, now), None, False
 
     def add_link(self, link_s: float) -> None:
         """Note how long the inputs of an item have taken."""

@@ -234,9 +234,11 @@ class Stragglers:
         if self.once or forecast.home is None or batch.twin >= 0:
             return None
         forecast.update_totals(now)
-        # A start-up goes on in the background while other items are pending.
-        begin = now if batch.stall.is_startup and forecast.pending.count else forecast.inputs_at(batch, now)
-        end = begin + forecast.task_s(holder, work) + forecast.return_s(holder)
+        working_s = forecast.task_s(holder, work) + forecast.return_s(holder)
+        end = forecast.inputs_at(batch, now) + working_s
+        # A start-up goes on in the background, unless a slot would be idle before the next report.
+        if batch.stall.is_startup and (forecast.pending.count or not self._has_free_slot(batch, now)):
+            end = now + working_s
         if forecast.needed(holder, end, now, more=1):
             return None
         # Each further attempt repeats what the command does besides writing files, so the third is at home.
@@ -244,14 +246,19 @@ class Stragglers:
         takers = (
             (forecast.end_of(each, work, now), each.index, each)
             for each in forecast.working()
-            if each is not holder and forecast.pays(each, now)
-            if each is forecast.home or not (is_repeat or is_outsider(each.peer) or self._may_be_starting(each, now))
+            if each is forecast.home or (not is_repeat and each is not holder and self._can_take(each, batch, now))
         )
         sooner, _, taker = min(takers, default=(end, 0, holder))
         return taker if sooner < end else None
 
-    def _may_be_starting(self, holder: Holder, now: float) -> bool:
-        return not holder.has_results and all(batch.is_waiting(now) for batch in holder.running.values())
+    def _has_free_slot(self, stalled: GivenBatch, now: float) -> bool:
+        takers = (each for each in self._forecast.working() if self._can_take(each, stalled, now))
+        return any(self._forecast.free_at(each, now)[0] <= stalled.stalled_until for each in takers)
+
+    def _can_take(self, holder: Holder, stalled: GivenBatch, now: float) -> bool:
+        """A command that has run for a while without reporting a stall shows that its peer has started."""
+        is_working = holder.is_working(now, stalled.stall.interval_s * 2) and not is_outsider(holder.peer)
+        return (is_working or self.is_ready(holder)) and self._forecast.pays(holder, now)
 
     def _restart(self, taker: Holder, batch: GivenBatch, moving: float, now: float) -> list[Effect]:
         assignments, work = self._assignments, batch.left_work

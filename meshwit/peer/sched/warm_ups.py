@@ -62,6 +62,5 @@ class WarmUps:
         if warm_up is None or now >= warm_up.ends_at:
             length_s = 2 * warm_up.length_s if warm_up else WARM_UP_S
             warm_up = self._latest[drop.peer] = _WarmUp(now + length_s, length_s)
-        holder.costs.add_failed_start(now, now)
         self._deferred.append((warm_up.ends_at, drop))
         return TakeBack(drop.peer, drop.items)
