@@ -25,7 +25,7 @@ from meshwit.plugins.argument_copies import copy_value
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.pycall.pickling.array_buffers import snapshot_buffer
-from meshwit.pycall.pickling.call_loading import CallWithdrawn
+from meshwit.pycall.pickling.call_loading import CallLoading, CallWithdrawn
 from meshwit.pycall.pickling.call_pickles import (
     ALONE_BYTES_MAX,
     pickled_reason,
@@ -60,6 +60,7 @@ class Python(Controller):
         """Calls a function of a package that the device allows, `"numpy:hypot"`, with an array of arguments."""
         found = find_function(function, context.functions)
         arguments, named = (with_own_arrays if context.for_program else copy_value)((arguments, named))
+        CallLoading.end()
         return found(*(arguments or ()), **(named or {}))
 
     @activity(requires="python.pickle")

@@ -126,6 +126,8 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     """The packed `ProgramImports`, for the templates of its owner's devices; empty for a named map."""
     is_ahead: bool = False
     """Its stream will have no calls. It only lets templates load, before those of an executor that has just opened."""
+    process: int = 0
+    """Its process id, if its peer serves its files between its streams; see `peer.leader.lasting_callers`."""
 
     def by_name_only(self) -> CallerContext:
         """The context for a device that runs only allowed functions: it reveals only the caller's kind of system."""

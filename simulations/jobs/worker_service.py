@@ -64,6 +64,7 @@ class SimulatedPool:
         once: bool = False,
         tenant: str = "",
         tasks_max: int = 0,
+        warms_up: bool = False,
         on_death: OnDeath | None = None,
     ) -> None:
         """Prepare a step."""
@@ -75,7 +76,7 @@ class SimulatedPool:
             raise ValueError(f"step {step_id} has batches")
         self._forget(step_id)
 
-    def cancel(self, step_id: int) -> None:
+    def cancel(self, step_id: int, *, is_complete: bool = False) -> None:
         """Drop a step and its batches."""
         for number in [number for number, (batch, _, _) in self._batches.items() if batch.step_id == step_id]:
             del self._batches[number]

@@ -3,12 +3,16 @@
 import shlex
 import shutil
 import tempfile
+import textwrap
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.accounts import with_view_and_copies
 from tests.file_view.user_hosts import desk_of
+from tests.mesh.devices import wait_for
+from tests.patience import PATIENCE_S
 
 pytestmark = pytest.mark.long
 
@@ -49,20 +53,62 @@ with meshwit.Executor(local=["{signals}"]) as executor:
         assert count < 400
 print(count)
 """
-SLOW_MODULE = """
+GATES = """
 import os, time
-is_home = os.stat("/proc/self/ns/net").st_ino == int(os.environ["NET"])
-time.sleep(0 if is_home else 8)
+
+def is_home():
+    return os.stat("/proc/self/ns/net").st_ino == int(os.environ.get("NET") or os.stat("/proc/self/ns/net").st_ino)
+
+def has(name):
+    return os.path.exists(f"{signals}/{{name}}")
+
+def wait_for(name):
+    deadline = time.monotonic() + {patience}
+    while not has(name):
+        assert time.monotonic() < deadline, name
+        time.sleep(0.05)
+
+def note(name):
+    with open(f"{signals}/{{name}}", "a") as file:
+        print(os.getpid(), file=file)
+
+def hold(arrival, release):
+    if not is_home():
+        note(arrival)
+        wait_for(release)
+
+def hang(arrival, _):
+    if not is_home():
+        note(arrival)
+        time.sleep(3600)
+"""
+HEAVY_MODULE = """
+import gates, importlib, time
+gates.hold("importing", "released")
+if not gates.is_home():
+    importlib.import_module("wave")
+    assert open("weights").read() == "unread so far"
+    gates.note("loaded")
 
 def work(item):
-    time.sleep(0.2)
-    return os.stat("/proc/self/ns/net").st_ino == int(os.environ["NET"])
+    time.sleep(0.1)
+    return gates.is_home()
 """
-LOOPING_CALLER = """
-import os, meshwit
+ROUNDS = """
+import os
 os.environ["NET"] = str(os.stat("/proc/self/ns/net").st_ino)
-import slow
-print("helped" if any(False in list(meshwit.map(slow.work, range(6))) for _ in range(12)) else "idle")
+import gates, heavy, meshwit
+
+def run_map(function=heavy.work):
+    with meshwit.Executor(local=["{signals}"])._reuse_processes() as executor:  # as `meshwit.map` and joblib do
+        return list(executor.map(function, range(6), timeout={patience}))
+
+def run_until(name, function=heavy.work):
+    for _ in range(100):
+        assert all(run_map(function))
+        if gates.has(name):
+            return
+    raise AssertionError(name)
 """
 STALLING_RUN = """
 if [ $(readlink /proc/self/ns/net) != "$NET" ]; then
@@ -102,10 +148,66 @@ def test_a_call_is_taken_back_during_its_imports_and_the_process_helps_later(bot
     assert "discarded" not in done.stderr and "does not help" not in done.stderr
 
 
-def test_a_device_gets_to_start_although_each_map_is_shorter_than_that(both):
-    (both.folder / "slow.py").write_text(SLOW_MODULE)
-    (both.folder / "main.py").write_text(LOOPING_CALLER)
-    assert both("python main.py").stdout == "helped\n"
+def write_rounds(shell, signals, program):
+    values = {"signals": signals, "patience": PATIENCE_S}
+    files = {"gates.py": GATES.format(**values), "heavy.py": HEAVY_MODULE}
+    files |= {"weights": "unread so far", "main.py": ROUNDS.format(**values) + textwrap.dedent(program)}
+    for name, text in files.items():
+        (shell.folder / name).write_text(text)
+
+
+def list_pids(signals, name):
+    return list(map(int, (signals / name).read_text().split()))
+
+
+@with_view_and_copies
+@pytest.mark.parametrize("function", ["heavy.work", "lambda item: heavy.work(item)"], ids=["named", "sent"])
+def test_one_import_outlasts_many_maps_and_reads_files_between_them(both, desk, function):
+    program = f"""
+        run_until("importing", {function})
+        assert all(all(run_map({function})) for _ in range(4))
+        gates.note("released")
+        gates.wait_for("loaded")
+        assert any(False in run_map({function}) for _ in range(100))
+    """
+    write_rounds(both, signals := make_signals(desk), program)
+    done = both("python main.py")
+    assert len(list_pids(signals, "importing")) == 1
+    assert "discarded" not in done.stderr and "does not help" not in done.stderr
+
+
+def test_a_process_that_starts_after_its_map_has_ended_imports_for_the_next(both, desk):
+    program = """
+        run_until("starting")
+        assert not gates.has("importing")
+        gates.note("started")
+        gates.note("released")
+        gates.wait_for("loaded")
+        assert any(False in run_map() for _ in range(100))
+    """
+    write_rounds(both, signals := make_signals(desk), program)
+    (both.folder / "sitecustomize.py").write_text("import gates; gates.hold('starting', 'started')")
+    both("PYTHONPATH=$PWD:$PYTHONPATH python main.py")
+    assert len(list_pids(signals, "importing")) == 1
+
+
+@with_view_and_copies
+def test_a_warm_up_ends_with_its_program(both, desk):
+    program = """
+        run_until("importing")
+        run_map()
+        gates.note("finished")
+        gates.wait_for("seen")
+    """
+    write_rounds(both, signals := make_signals(desk), program)
+    (both.folder / "heavy.py").write_text(HEAVY_MODULE.replace("gates.hold(", "gates.hang("))
+    process = both.start("python main.py")
+    wait_for((signals / "finished").exists, "the last map", *desk.devices)
+    [pid] = list_pids(signals, "importing")
+    assert psutil.pid_exists(pid)
+    (signals / "seen").touch()
+    both.finish(process)
+    wait_for(lambda: not psutil.pid_exists(pid), "the end of the process", *desk.devices)
 
 
 def test_one_idle_slot_recalls_one_of_two_stalled_runs():

@@ -510,7 +510,9 @@ class CallStreams:
             view = _view_offer.offer_python(needs.requires, members, python, uses_gpu=uses_gpu) if members else None
             if self.sent_python is not None:
                 python, view = self.sent_python, None
-            calling = msgspec.structs.replace(calling, python=python, view=view, local_paths=self.local_paths)
+            calling = msgspec.structs.replace(
+                calling, python=python, view=view, local_paths=self.local_paths, process=os.getpid()
+            )
             self._has_other_members = len(members) > 1
             if view is not None and self._has_other_members:
                 calling = msgspec.structs.replace(calling, loaded_files=pack_loaded_files())

@@ -91,12 +91,16 @@ class PrepareTask(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class RunItems(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Run ``count`` items (a list) with the setup of ``step``. A pool never uses a ``serial`` twice."""
+    """Run ``count`` items (a list) with the setup of ``step``. A pool never uses a ``serial`` twice.
+
+    With ``loads_only``, the run counts as recalled from the start, so the process only loads what its first call needs.
+    """
 
     serial: int
     step: int
     count: int
     items: Encoded
+    loads_only: bool = False
 
 
 class RecallItems(msgspec.Struct, frozen=True, array_like=True, tag=3):

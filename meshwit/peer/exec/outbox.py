@@ -101,7 +101,7 @@ class WorkerOutbox:
         worker = self._workers[run.slot]
         if worker is not None:
             items, inline = self._place_buffers(header, buffers, worker.name)
-            self.send(run.slot, RunItems(run.serial, run.step_id, len(run.positions), items), inline)
+            self.send(run.slot, RunItems(run.serial, run.step_id, len(run.positions), items, run.loads_only), inline)
 
     def arrived(self, values: Encoded, inline: memoryview, sender: str) -> list[Buffer]:
         """The buffers of a value that a worker process sent. Raises FrameError or SegmentError if they do not exist."""

@@ -190,6 +190,7 @@ class WorkerPool:
         once: bool = False,
         tenant: str = "",
         tasks_max: int = 0,
+        warms_up: bool = False,
         on_death: OnDeath | None = None,
     ) -> None:
         """Announce a step.
@@ -201,6 +202,7 @@ class WorkerPool:
             memory_max_bytes: limit for one task: for its worker process and the processes that it started.
             once: a task whose worker process died may have run, and is not retried.
             tenant, tasks_max: see `pool_dispatch`.
+            warms_up: see `PoolStep`.
             on_death: called with slot and cause when a worker process dies while it works on the step.
 
         Raises:
@@ -216,6 +218,7 @@ class WorkerPool:
             once=once,
             tenant=tenant,
             tasks_max=tasks_max,
+            warms_up=warms_up,
         )
         if on_death is not None:
             self._on_death[step_id] = on_death
@@ -231,10 +234,12 @@ class WorkerPool:
         once: bool = False,
         tenant: str = "",
         tasks_max: int = 0,
+        warms_up: bool = False,
     ) -> None:
         """As `prepare`, with a setup already encoded by the same codec, here or elsewhere."""
         kills_max = 1 if once else KILLS_MAX
-        self._core.prepare(step_id, timeout_s, memory_max_bytes or self.memory_max_bytes, kills_max, tenant, tasks_max)
+        memory_max_bytes = memory_max_bytes or self.memory_max_bytes
+        self._core.prepare(step_id, timeout_s, memory_max_bytes, kills_max, tenant, tasks_max, warms_up=warms_up)
         self._outbox.keep(step_id, header, buffers)
 
     def use_template(self, step_id: int, fork: Fork) -> None:
@@ -277,6 +282,14 @@ class WorkerPool:
     def is_starting(self) -> bool:
         """See `PoolCore.is_starting`."""
         return self._core.is_starting()
+
+    def is_loading(self, step_id: int) -> bool:
+        """See `PoolCore.is_loading`."""
+        return self._core.is_loading(step_id)
+
+    def end_warm_ups(self, tenant: str) -> None:
+        """See `PoolCore.end_warm_ups`."""
+        self._perform(self._core.end_warm_ups(tenant, self._loop.time()))
 
     def has_batch(self, batch_id: int) -> bool:
         """True if the batch is not finished."""
@@ -364,6 +377,8 @@ class WorkerPool:
         if batch is None:
             return []
         positions = None if numbers is None else batch.positions_of(numbers)
+        if positions is None or positions:
+            self._warm_up({batch_id})
         return await self._batches.on_taken_back(
             batch, lambda: self._perform(self._core.take_back(batch_id, positions))
         )
@@ -377,22 +392,31 @@ class WorkerPool:
         """
         batch = self._batches.get(batch_id)
         if batch is not None:
-            self._perform(self._core.drop(batch_id, batch.positions_of(numbers)))
+            if positions := batch.positions_of(numbers):
+                self._warm_up({batch_id})
+            self._perform(self._core.drop(batch_id, positions))
 
     def abort(self, batch_id: int, numbers: Iterable[int]) -> None:
         """`drop` all items of a batch, and kill the running one at once."""
         self.drop(batch_id, numbers)
         self._perform(self._core.kill_running(batch_id, self._loop.time()))
 
-    def cancel(self, step_id: int) -> None:
+    def cancel(self, step_id: int, *, is_complete: bool = False) -> None:
         """Drop a step and its batches: nothing more is delivered, and running tasks are killed with all processes that
-        they started."""
+        they started. If the step `is_complete`, those are copies that have lost; see `PoolCore.cancel`."""
+        self._warm_up(self._core.list_batches(step_id))
         unbegun = [slot for slot in range(self.size) if not self._has_begun(slot)]
+        workers = enumerate(self._crew.workers if is_complete else ())
+        importing = [slot for slot, worker in workers if worker is not None and worker.progress().importing_ns]
         self._batches.drop_step(step_id)
-        self._perform(self._core.cancel(step_id, self._loop.time(), unbegun))
+        self._perform(self._core.cancel(step_id, self._loop.time(), unbegun, importing))
         self._outbox.forget(step_id)
         self._on_death.pop(step_id, None)
         self._templates.pop(step_id, None)
+
+    def _warm_up(self, batch_ids: Container[int]) -> None:
+        if not self._performing:  # the effects would be carried out only after the batches have gone
+            self._perform(self._core.warm_up(batch_ids))
 
     def _has_begun(self, slot: int) -> bool:
         run, worker = self._core.running(slot), self._crew.workers[slot]

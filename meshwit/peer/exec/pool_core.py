@@ -14,7 +14,7 @@ death of a worker process costs.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Container, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Final
 
@@ -44,6 +44,9 @@ QUEUE_MAX_PER_SLOT: Final = 4
 """Batches that may wait, for each slot: twice what `PoolCore.wants_more` asks for."""
 START_TIMEOUT_S: Final = 60.0
 """A worker process that is not ready by then is killed, unless `extend_start` reports progress."""
+WARM_UP_S_MAX: Final = 600.0
+"""A tenant's process that warms up for longer is taken to hang, and is killed. If lower, a device with a slow link
+never gets to help. If higher, a process that hangs keeps its slot and its memory for longer."""
 FLUSH_AFTER_S: Final = 0.05
 """A task that runs longer has the results before it sent ahead."""
 KILL_AFTER_S: Final = 1.0
@@ -80,11 +83,15 @@ class PoolCore:
         kills_max: int = KILLS_MAX,
         tenant: str = "",
         tasks_max: int = 0,
+        *,
+        warms_up: bool = False,
     ) -> None:
         """Announce a step; its setup goes to a worker process with the first run there."""
         if step_id in self._pool.steps:
             raise ValueError(f"step {step_id} is already prepared")
-        self._pool.steps[step_id] = PoolStep(timeout_s, memory_max_bytes, kills_max, tenant, tasks_max)
+        self._pool.steps[step_id] = PoolStep(
+            timeout_s, memory_max_bytes, kills_max, tenant, tasks_max, warms_up=warms_up
+        )
 
     def use_template(self, step_id: int) -> None:
         """Let a step that has a tenant and no batch yet take only processes of that tenant; see `pool_dispatch`."""
@@ -116,7 +123,7 @@ class PoolCore:
 
     def wants_more(self) -> int:
         """Number of further batches that would run or be prefetched at once."""
-        held = sum(len(slot.held()) for slot in self._slots)
+        held = sum(self._count_wanted(slot) for slot in self._slots)
         return max(0, 2 * self.size - held - len(self._pool.pending))
 
     def free_slots(self) -> int:
@@ -133,8 +140,33 @@ class PoolCore:
         return self._slots[slot_index].is_idle
 
     def is_starting(self) -> bool:
-        """Return whether a worker process is not ready yet, or still loads a run that it has given back."""
-        return any(slot.state is SlotState.STARTING or (slot.running and not slot.running.stop) for slot in self._slots)
+        """Return whether a worker process is not ready yet, or warms up."""
+        return any(slot.state is SlotState.STARTING or self._pool.is_warming(slot) for slot in self._slots)
+
+    def is_loading(self, step_id: int) -> bool:
+        """Return whether a worker process has a run of a step that is not wanted."""
+        runs = (slot.running for slot in self._slots if slot.running is not None)
+        return any(run.step_id == step_id and not self._pool.is_wanted(run) for run in runs)
+
+    def warm_up(self, batch_ids: Container[int]) -> list[Effect]:
+        """Let starting processes load the waiting runs of these batches, which are about to leave the pool."""
+        effects: list[Effect] = []
+        for run in self._pool.pending:
+            if run.batch_id in batch_ids and self._pool.steps[run.step_id].warms_up:
+                self._dispatch.warm_up(run, effects)
+        return effects
+
+    def list_batches(self, step_id: int) -> set[int]:
+        """Return the open batches of a step."""
+        return {batch_id for batch_id, batch in self._pool.batches.items() if batch.step_id == step_id}
+
+    def end_warm_ups(self, tenant: str, now: float) -> list[Effect]:
+        """Kill the processes that warm up for a tenant, which has ended."""
+        effects: list[Effect] = []
+        for slot in self._slots:
+            if slot.tenant == tenant and self._pool.is_warming(slot):
+                self._kill(slot, now, effects, blameless=True)
+        return effects
 
     def is_dismissed(self, slot_index: int) -> bool:
         """True if the worker process of a slot is being killed because nobody needs its task."""
@@ -187,22 +219,27 @@ class PoolCore:
                 self._kill(slot, now, effects, blameless=True)
         return effects
 
-    def cancel(self, step_id: int, now: float, unbegun: Collection[int] = ()) -> list[Effect]:
+    def cancel(
+        self, step_id: int, now: float, unbegun: Collection[int] = (), importing: Collection[int] = ()
+    ) -> list[Effect]:
         """Drop a step with all its batches and deliver nothing more; worker processes busy with it are killed.
 
         Processes in the slots ``unbegun`` have not reached their run: they still import modules that steps need, and
         continue with that. Otherwise, with short steps and long imports, each step would kill a worker process before
-        it is of any use.
+        it is of any use. If the step `warms_up`, those in the slots ``importing`` also finish the task that imports.
         """
+        step = self._pool.steps.get(step_id)
+        spared = importing if step is not None and step.warms_up else ()
+        warming = [slot.index for slot in self._slots if self._pool.is_warming(slot)]
         self._pool.drop_step(step_id)
         effects: list[Effect] = []
         for slot in self._slots:
             mine = [run for run in slot.held() if run.step_id == step_id]
-            if slot.running in mine and slot.index not in unbegun:
-                self._kill(slot, now, effects, blameless=True)
-                continue
-            if slot.running in mine:
-                slot.since = now
+            if slot.running in mine and slot.state is SlotState.READY and slot.index not in warming:
+                if slot.index not in unbegun and slot.index not in spared:
+                    self._kill(slot, now, effects, blameless=True)
+                    continue
+                slot.since, mine[0].is_spared = now, slot.index not in unbegun
             for run in mine:
                 self._dispatch.recall(slot, run, effects)
         effects += self._forget(step_id)
@@ -259,8 +296,9 @@ class PoolCore:
                 run.recalling = Recalling.ANSWERED
                 if run is slot.running:
                     self._pool.began(run, effects)
+                    slot.since = slot.since if first else now
                 self._pool.put_back(run, back, effects)
-                if run is slot.running and run.rest() and run.step_id not in self._pool.steps:
+                if run is slot.running and run.rest() and not (run.is_spared or run.step_id in self._pool.steps):
                     self._kill(slot, now, effects, blameless=True)  # cancelled, and begun just before
                 self._dispatch.dispatch(now, effects)
         return effects
@@ -296,6 +334,8 @@ class PoolCore:
             return effects
         step = self._pool.steps.get(run.step_id)
         if step is None:
+            if run.is_spared and ran_s > START_TIMEOUT_S:  # it was spared for its imports, which do not count here
+                self._kill(slot, now, effects, blameless=True)
             return effects
         if position == run.done and ran_s > KILL_AFTER_S and self._pool.is_dropped(run, position):
             self._kill(slot, now, effects, blameless=True)
@@ -356,7 +396,7 @@ class PoolCore:
             if slot.state is SlotState.STARTING and now >= slot.since + START_TIMEOUT_S:
                 slot.since = now
                 effects.append(Kill(slot.index))
-            elif self._is_spared(slot) and now >= slot.since + START_TIMEOUT_S:
+            elif self._pool.is_warming(slot) and now >= _warm_up_deadline(slot):
                 self._kill(slot, now, effects, blameless=True)
             elif slot.is_idle and now >= slot.since + self._idle_s:
                 slot.state, slot.since = SlotState.ENDING, now
@@ -372,8 +412,10 @@ class PoolCore:
         for slot in self._slots:
             if slot.state is SlotState.EMPTY and is_short:
                 times.append(slot.not_before)
-            elif slot.state is SlotState.STARTING or self._is_spared(slot):
+            elif slot.state is SlotState.STARTING:
                 times.append(slot.since + START_TIMEOUT_S)
+            elif self._pool.is_warming(slot):
+                times.append(_warm_up_deadline(slot))
             elif slot.is_idle:
                 others_wait = slot.tenant and self._pool.pending
                 times.append(slot.since + (SPARE_S if others_wait else self._idle_s))
@@ -400,15 +442,18 @@ class PoolCore:
             slot.blameless = blameless
             effects.append(Kill(slot.index))
 
-    def _is_spared(self, slot: Slot) -> bool:
-        """True if the worker process has not reached its run, and that run is cancelled."""
-        run = slot.running
-        return slot.state is SlotState.READY and run is not None and run.step_id not in self._pool.steps
+    def _count_wanted(self, slot: Slot) -> int:
+        """A tenant's warm-up must not keep other work out of the pool, which would end it."""
+        return sum(map(self._pool.is_wanted, slot.held())) if slot.tenant else len(slot.held())
 
     def _forget(self, step_id: int) -> list[Effect]:
         effects: list[Effect] = []
         for slot in self._slots:
-            if step_id in slot.prepared and slot.state is SlotState.READY:
+            if step_id in slot.prepared and slot.state is not SlotState.ENDING:
                 slot.prepared.discard(step_id)
                 effects.append(SendRelease(slot.index, step_id))
         return effects
+
+
+def _warm_up_deadline(slot: Slot) -> float:
+    return slot.since + (WARM_UP_S_MAX if slot.tenant else START_TIMEOUT_S)

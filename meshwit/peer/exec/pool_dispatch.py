@@ -6,6 +6,8 @@ worker may steal.
 A Python caller's step has a **tenant**: a snapshot of its folder, environment and modules. A tenant's first run
 claims a worker process, which then runs nothing else. The process exits when another run needs its slot, or after
 its step's `tasks_max`. A step with a **template** claims none: its processes belong to the tenant from their start.
+
+A process **warms up** while it loads a call that it has given back. It exits when another tenant needs its slot.
 """
 
 from __future__ import annotations
@@ -83,6 +85,14 @@ class PoolDispatch:
         slot.tenant = self._tenant(run)
         return Spawn(slot.index, run.step_id)
 
+    def warm_up(self, run: RunRecord, effects: list[Effect]) -> None:
+        """Give a copy of a waiting run to a starting process, which only loads it."""
+        starting = (slot for slot in self._slots if slot.state is SlotState.STARTING and slot.running is None)
+        if slot := next((slot for slot in starting if self._fits(slot, run)), None):
+            slot.running = copy = self._pool.new_run(run.step_id, run.batch_id, run.positions)
+            copy.stop, copy.recalling = 0, Recalling.ANSWERED
+            self._transmit(slot, copy, effects)
+
     def next_run(self, slot: Slot, effects: list[Effect]) -> None:
         """Make the prefetched run of a slot the one that runs."""
         slot.running, slot.queued = slot.queued, None
@@ -115,12 +125,15 @@ class PoolDispatch:
         for slot in self._slots:
             if slot.state is SlotState.STARTING:  # its template may load for long
                 is_spare = bool(slot.tenant) and not any(self._fits(slot, run) for run in self._pool.pending)
+            elif slot.tenant and self._pool.is_warming(slot):
+                has_work = any(map(self._pool.is_wanted, slot.held()))
+                is_spare = not has_work and not any(self._fits(slot, run) for run in unserved)
             elif slot.tenant:
                 is_spare = slot.is_idle and (at_once or now >= slot.since + SPARE_S)
             else:
                 is_spare = slot.is_idle and any(map(self._has_template, unserved))
             if wanted > 0 and is_spare:
-                slot.state, slot.since = SlotState.ENDING, now
+                slot.state, slot.since, slot.blameless = SlotState.ENDING, now, True
                 effects.append(Kill(slot.index))
                 wanted -= 1
                 self._passed = 0
@@ -165,9 +178,12 @@ class PoolDispatch:
 
     def _send(self, slot: Slot, run: RunRecord, effects: list[Effect]) -> RunRecord:
         self._pool.pending.remove(run)
+        self._transmit(slot, run, effects)
+        return run
+
+    def _transmit(self, slot: Slot, run: RunRecord, effects: list[Effect]) -> None:
         slot.tenant = self._tenant(run)
         if run.step_id not in slot.prepared:
             slot.prepared.add(run.step_id)
             effects.append(SendPrepare(slot.index, run.step_id))
-        effects.append(SendRun(slot.index, run.serial, run.batch_id, run.step_id, run.positions))
-        return run
+        effects.append(SendRun(slot.index, run.serial, run.batch_id, run.step_id, run.positions, not run.stop))

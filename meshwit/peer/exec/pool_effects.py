@@ -37,13 +37,14 @@ class SendPrepare(msgspec.Struct, frozen=True):
 
 
 class SendRun(msgspec.Struct, frozen=True):
-    """Send the items at these positions of a batch."""
+    """Send the items at these positions of a batch; see `RunItems`."""
 
     slot: int
     serial: int
     batch_id: int
     step_id: int
     positions: Sequence[int]
+    loads_only: bool = False
 
 
 class SendRecall(msgspec.Struct, frozen=True):

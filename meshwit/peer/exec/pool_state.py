@@ -44,7 +44,7 @@ class Recalling(Enum):
 
 class RunRecord(msgspec.Struct, eq=False):
     """Some positions of a batch, sent to a worker process together. Outcomes come in order, so ``done`` counts from the
-    front."""
+    front. One that `is_spared` may finish the task that it has begun, although its step has ended."""
 
     serial: int
     batch_id: int
@@ -53,6 +53,7 @@ class RunRecord(msgspec.Struct, eq=False):
     done: int = 0
     stop: int = 0
     recalling: Recalling = Recalling.NO
+    is_spared: bool = False
 
     def __post_init__(self) -> None:
         self.stop = len(self.positions)
@@ -77,6 +78,7 @@ class PoolStep(msgspec.Struct):
         tenant: the Python caller that it belongs to, see `pool_dispatch`; may be empty.
         tasks_max: of one worker process; 0 for any number.
         has_template: its processes are started for it.
+        warms_up: its tenant outlasts it, so its processes go on loading for later steps.
     """
 
     timeout_s: float | None
@@ -86,6 +88,7 @@ class PoolStep(msgspec.Struct):
     tasks_max: int = 0
     load_deaths: int = 0
     has_template: bool = False
+    warms_up: bool = False
 
 
 class BatchRecord(msgspec.Struct):
@@ -123,7 +126,7 @@ class Slot(msgspec.Struct):
     """A place for one worker process, and the runs that the process holds.
 
     Attributes:
-        since: time at which it entered its state or, if ready, became idle; monotonic seconds.
+        since: time at which it entered its state or, if ready, became idle or began to warm up; monotonic seconds.
         not_before: no new worker process before this time.
         prepared: steps whose setup the worker process has.
         tenant: the Python caller that the worker process serves, if any.
@@ -171,6 +174,14 @@ class PoolState:
         """Create a run; the caller must put it into a slot or the queue."""
         self._serial += 1
         return RunRecord(self._serial, batch_id, step_id, positions)
+
+    def is_wanted(self, run: RunRecord) -> bool:
+        """False for a run that was recalled whole, or whose step has ended."""
+        return run.stop > 0 and run.step_id in self.steps
+
+    def is_warming(self, slot: Slot) -> bool:
+        """True if the process of a slot works on a run that is not wanted, only to have its modules for later ones."""
+        return slot.state is SlotState.READY and slot.running is not None and not self.is_wanted(slot.running)
 
     def began(self, run: RunRecord, effects: list[Effect]) -> None:
         """A worker process has reached a run. If the run may still be recalled whole, the first result or the answer
@@ -310,7 +321,9 @@ class PoolState:
         runs = list(self.pending)
         for slot in self.slots:
             assert slot.queued is None or slot.running is not None, f"slot {slot.index} prefetched without running"
-            if slot.state in (SlotState.EMPTY, SlotState.STARTING):
+            if slot.state is SlotState.STARTING and slot.running is not None:
+                assert not slot.running.stop and slot.queued is None, f"slot {slot.index} runs before it is ready"
+            elif slot.state in (SlotState.EMPTY, SlotState.STARTING):
                 assert slot.running is None, f"slot {slot.index} runs without a worker"
                 assert not slot.prepared, f"slot {slot.index} is prepared without a worker"
                 assert not slot.tenant, f"slot {slot.index} has a tenant without a worker"

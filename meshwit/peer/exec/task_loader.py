@@ -360,6 +360,7 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
         setup: `controllers` to load, the packed `task`, the `captured` values; optionally `roots`, folders that
             replace those of the process for this step, with `functions`, `pickles` and `own` as for a `Context`;
             `calling`, the fields of the `CallerContext` that this process works for; `cores` of each task;
+            `loads_calls`, if it uses only `LOADING_ACTIVITIES`;
             `surroundings`, the fields of those of the command that started a script. A borrower's step has
             `task` and `captured` in `borrowed`, and lists the only `activities` that it may call.
     """
@@ -417,7 +418,8 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
         function = ViewedCalls.current.checked(function, *setup["view_step"])
         if _workshop.inputs is not None:  # the view knows a call's files only once it has checked them
             function = _workshop.inputs.traced(function, is_caller_absent=False)
-    CallLoading.may_withdraw = _workshop.foreign_files is not None or ViewedCalls.current is not None
+    is_away = _workshop.foreign_files is not None or ViewedCalls.current is not None
+    CallLoading.may_withdraw = is_away and setup.get("loads_calls", False)
     function = THREADS.limit_threads(function, setup.get("cores", 0))
     if calling is None:
         function = with_change_warning(function, _workshop.list_packages(setup["controllers"]))

@@ -24,7 +24,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import wraps
 from pathlib import Path
 from typing import Any, Final
@@ -123,7 +123,7 @@ class _RunState(SlotBatch):
         super().__init__()
         self.run = run
         self.inline = inline
-        self.stop = run.count  # lowered by a recall
+        self.stop = 0 if run.loads_only else run.count  # lowered by a recall
         self.flushed_ns = 0
         self.timer: threading.Timer | None = None
         self.is_loading = False  # its first task has not begun, although `position` is 0
@@ -164,6 +164,8 @@ class WorkerRuntime:
         )
         self._current: _RunState | None = None
         self._prepared = False
+        self._withdrawable: set[int] = set()  # steps; see `CallLoading.may_withdraw`
+        self._is_cold = True  # no call of such a step has been loaded yet
         self._taking = threading.Lock()  # one flush at a time
         self._writing = threading.Lock()
         self._beginning = threading.Lock()  # a call that is being loaded either begins or is withdrawn
@@ -171,7 +173,7 @@ class WorkerRuntime:
     def serve(self) -> None:
         """Run until the pool sends `Stop`; ends the process if the pool is gone."""
         RunningTask.abandon = self._abandon
-        CallLoading.section = self._loading
+        CallLoading.end = self._end_loading
         ImportClock(self._page.cells).install()
         threading.Thread(target=self._read, name="meshwit-pipe", daemon=True).start()
         versions = {"python": platform.python_version(), "msgspec": msgspec.__version__}
@@ -186,6 +188,7 @@ class WorkerRuntime:
                 self._prepare(*work)
             elif isinstance(work, Release):
                 self._steps.pop(work.step, None)
+                self._withdrawable.discard(work.step)
                 self._segments.trim()
             else:
                 return
@@ -245,7 +248,7 @@ class WorkerRuntime:
         # The task loop writes `position`, then reads `stop`; here `stop` is written, then `position` read: in any
         # order of the two, no position from `stop` on is started. (One below may be skipped; the last results show it.)
         with self._beginning:
-            if state.is_loading:
+            if state.is_loading or not state.stop:
                 state.stop = 0
             else:
                 while True:
@@ -270,23 +273,13 @@ class WorkerRuntime:
 
     # The main thread
 
-    def _loading(self) -> contextlib.AbstractContextManager[None]:
-        """See `CallLoading.section`. Only a run's first task can be withdrawn, so the others cost no lock."""
+    def _end_loading(self) -> None:
+        """See `CallLoading.end`. Only a run's first task can be withdrawn, so the others cost no lock."""
         state = self._current
-        if state is None or state.position or not CallLoading.may_withdraw:
-            return contextlib.nullcontext()
-        return self._allow_withdrawal(state)
-
-    @contextlib.contextmanager
-    def _allow_withdrawal(self, state: _RunState) -> Iterator[None]:
-        state.is_loading = True
-        try:
-            yield
-        finally:
-            with self._beginning:
-                state.is_loading = False
-                if not state.stop:
-                    raise CallWithdrawn
+        if state is not None and state.is_loading:
+            self._is_cold = False
+            if self._is_withdrawn(state):
+                raise CallWithdrawn
 
     def _prepare(self, prepare: PrepareTask, inline: memoryview) -> None:
         cells = self._page.cells
@@ -295,6 +288,8 @@ class WorkerRuntime:
         try:
             load = self._load or self._import_loader()
             self._steps[prepare.step] = load(self._decode(prepare.setup, inline))
+            if CallLoading.may_withdraw:
+                self._withdrawable.add(prepare.step)
         except UnfitWorkerError as error:
             self._steps[prepare.step] = TaskFailure("unstartable", "", str(error))
         except BaseException as error:
@@ -360,10 +355,13 @@ class WorkerRuntime:
         add_value, add_seconds = state.values.append, state.seconds.append
         files, flush_ns = TASK_ENTRIES, self.flush_ns
         flushed = now = state.flushed_ns = clock()
+        state.is_loading = state.run.step in self._withdrawable
+        # A call that was recalled before it got here is loaded all the same, so that later ones can begin at once.
+        stop_min = int(state.is_loading and self._is_cold)
         for position in range(state.run.count):
             cells[2] = now  # STARTED_NS; literal indices, since this loop is the cost of a no-op task
             cells[1] = state.position = position  # POSITION
-            if position >= state.stop:
+            if position >= state.stop and position >= stop_min:
                 break
             try:
                 value = function(items[position])
@@ -372,6 +370,8 @@ class WorkerRuntime:
                     break
                 state.failures[position] = failure_of("raised", error)
                 value = None
+            if state.is_loading and self._is_withdrawn(state):  # the task has made no call
+                break
             items[position] = None
             if lseek(capture_fd, 0, 1) or (stderr_fd and lseek(stderr_fd, 0, 1)):
                 state.outputs[position] = self._capture.take()
@@ -390,7 +390,9 @@ class WorkerRuntime:
                 flushed = now = clock()
 
     def _is_withdrawn(self, state: _RunState) -> bool:
+        """Return whether a run was recalled whole. If not, its first task counts as begun from now on."""
         with self._beginning:  # during a recall, `stop` can be 0 for a moment
+            state.is_loading = False
             return not state.stop
 
     def _flush(self, state: _RunState, finished: bool = False) -> None:

@@ -49,6 +49,7 @@ from meshwit.peer.leader.ended_jobs import EndedJobs
 from meshwit.peer.leader.file_sending import TaskFolder
 from meshwit.peer.leader.held_messages import HeldMessages
 from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.lasting_callers import LastingCallers, find_process
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
 from meshwit.peer.leader.process.pool import ScriptProcesses
 from meshwit.peer.leader.process.runtime import ScriptHost
@@ -151,6 +152,7 @@ class LeaderService:
         self._loop = asyncio.get_running_loop()
         self._numbers = itertools.count(1)
         self._steps: dict[int, RunningJob] = {}
+        self._callers = LastingCallers(send)
         self._origins = BlobOrigins()
         self._messenger = WorkerMessenger(
             me=me,
@@ -180,6 +182,7 @@ class LeaderService:
         """Cancel all jobs."""
         for job in list(self.jobs):
             self.cancel(job)
+        self._callers.close()
         self._held.close()
         self._messenger.close()
         self._lanes_reporter.close()
@@ -313,6 +316,8 @@ class LeaderService:
         calling: CallerContext | None = None,
     ) -> RunningJob:
         """Lead a stream of items, which come by `append`. This device runs those of a Python caller in any case."""
+        if calling and calling.process and find_process(calling.process) is None:
+            calling = msgspec.structs.replace(calling, process=0)
         leader = StreamLeader(
             task,
             self._registry.offer,
@@ -347,6 +352,10 @@ class LeaderService:
     def job_of_step(self, step: int) -> RunningJob | None:
         """The job of a running step."""
         return self._steps.get(step)
+
+    def job_for_reading(self, step: int, peer: PeerId) -> RunningJob | None:
+        """As `job_of_step`, but also for a step that has ended while its caller goes on."""
+        return self._steps.get(step) or self._callers.find_job(step, peer)
 
     def append(self, job: RunningJob, items: Sequence[Any], *, last: bool = False) -> None:
         """Add items to a stream; with `last` no more will come."""
@@ -527,6 +536,7 @@ class LeaderService:
             self.on_borrowing(job)
 
     def _forget(self, step: int) -> None:
+        self._callers.note_end(step)
         self._held.forget(step)
         self._messenger.forget(step)
         self._reports.forget(step)
@@ -539,6 +549,8 @@ class LeaderService:
         if self._held.holds(effect.step, effect) or self._held.delays(job, effect):
             return
         worker = self.workers.get(effect.peer)
+        if worker is not None and worker.own and effect.peer != self.me:
+            self._callers.note_worker(job, effect.step, effect.peer)
         self._messenger.open(job, effect, same_person=worker is not None and worker.own)
 
     def _assign(self, job: RunningJob, effect: Assign) -> None:

@@ -158,10 +158,15 @@ class CancelItems(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 
 class CloseStep(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """Forget the step; with `cancel`, kill its tasks."""
+    """Forget the step; with `cancel`, kill its tasks.
+
+    Attributes:
+        ended_tenant: the step was closed before, and now its caller has ended too; see `leader.lasting_callers`.
+    """
 
     step: int
     cancel: bool = False
+    ended_tenant: str = ""
 
 
 class ResultsDurable(msgspec.Struct, frozen=True, array_like=True, tag=6):

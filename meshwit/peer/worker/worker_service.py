@@ -58,6 +58,7 @@ from meshwit.peer.worker.step_environments import StepEnvironments
 from meshwit.peer.worker.step_templates import StepTemplates
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.usage_meter import UsageMeter
+from meshwit.peer.worker.warm_ups import WarmUps
 from meshwit.plugins.programs.versions import RunCommand, run_unconfined, unmet_programs
 from meshwit.plugins.registry import Registry
 from meshwit.requirements.resources import NO_SUPPLY, ResourceSupply
@@ -136,6 +137,7 @@ class WorkerService:
         self._is_own = is_own
         self.host.slot_grants.resources.supply = supply
         self.pools = PoolSet(pool)
+        self.warm_ups = WarmUps(self.host, self.pools)
         self.environments = StepEnvironments(self._spawn, self._announce, self._refuse)
         self._views = StepViews(lambda *refusal: self._loop.call_soon(self._refuse, *refusal), self._notify_caller)
         self._pool_options = pool_options or {}
@@ -203,6 +205,8 @@ class WorkerService:
                 self._perform(self.host.decline(leader, message.step, now))
             case CancelItems():
                 self._perform(self.host.cancel_items(leader, message))
+            case CloseStep() if message.ended_tenant:
+                self.warm_ups.end(leader, message.ended_tenant)
             case CloseStep():
                 self._perform(self.host.close(leader, message, now))
             case ResultsDurable():
@@ -214,11 +218,13 @@ class WorkerService:
     def leader_left(self, leader: PeerId) -> None:
         """Handle a lost leader."""
         self._perform(self.host.leader_left(leader, self._loop.time()))
+        self.warm_ups.end(leader)
         self.feed()
 
     def disown(self, leader: PeerId) -> None:
         """Stop running code from a leader that no longer has the same owner."""
         self._perform(self.host.disown(leader, DISOWNED, self._loop.time()))
+        self.warm_ups.end(leader)
         self.feed()
 
     def apply_policy(self) -> None:
@@ -393,7 +399,7 @@ class WorkerService:
                 case do.ForgetItems(number=number, items=items):
                     self.pools.pool_of(number).drop(number, items)
                 case do.EndPoolStep(number=number, cancel=cancel, replace=replace):
-                    self._end_step(number, cancel=cancel)
+                    self._end_step(number, cancel=cancel, is_complete=replace)
                     if replace:
                         self._warm_soon()
                 case _:
@@ -484,6 +490,7 @@ class WorkerService:
                 once=opened.once,
                 tenant=tenant,
                 tasks_max=setup.tasks_max,
+                warms_up=self.warm_ups.open(effect.number, is_own=standing.same_person),
                 on_death=partial(self._process_died, effect.number),
             )
 
@@ -596,7 +603,8 @@ class WorkerService:
     def _refuse(self, number: int, reason: str) -> None:
         self._perform(self.host.refuse(number, reason, self._loop.time()))
 
-    def _end_step(self, number: int, *, cancel: bool) -> None:
+    def _end_step(self, number: int, *, cancel: bool, is_complete: bool) -> None:
+        self.warm_ups.close(number)
         self._activities.pop(number, None)
         self._sandboxed.discard(number)
         self.environments.close(number)
@@ -607,7 +615,7 @@ class WorkerService:
         if self._unprepared.pop(number, None) is not None:
             return
         if cancel:
-            self.pools.cancel(number)
+            self.pools.cancel(number, is_complete=is_complete)
         else:
             # The pool closes the last batch only after it has delivered it.
             self._loop.call_soon(self.pools.release, number)
@@ -741,7 +749,7 @@ class WorkerService:
         wanted = set(effect.items)
         for number in effect.batches if wanted else ():
             if number in self._left:
-                taken = await self.pools.take_back(number, wanted)
+                taken = await self.pools.pool_of(number).take_back(number, wanted)
                 self.host.batches.on_taken_back(number, taken)
                 self._count_ended(number, len(taken))
                 back += taken

@@ -1,9 +1,12 @@
-"""Marks the time in which a worker process loads what a call needs, and can still give the call back."""
+"""Marks the moment at which a worker process has loaded what a call needs, and can no longer give the call back."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from typing import Final
+
+LOADING_ACTIVITIES: Final = frozenset({"Python.Call", "Python.CallPickled", "Python.CallStored"})
+"""These only load modules and values until they call `CallLoading.end`."""
 
 
 class CallWithdrawn(BaseException):
@@ -13,7 +16,10 @@ class CallWithdrawn(BaseException):
 class CallLoading:
     """The settings of this process, which only a worker process changes."""
 
-    section: Callable[[], AbstractContextManager[None]] = nullcontext
-    """Surrounds the loading of a call. If the call is recalled meanwhile, the block raises `CallWithdrawn`."""
+    end: Callable[[], None] = lambda: None
+    """Is called just before the function of a call. Raises `CallWithdrawn` if the call has been recalled."""
     may_withdraw = False
-    """This is false on the caller's device, where an argument such as a pipe can be unpickled only once."""
+    """Holds for the step that was loaded last. It is false on the caller's device, where an argument such as a pipe
+    can be unpickled only once."""
+    group_runner: object = None
+    """The function that makes a group of calls. It loads their function first, so it calls `end` itself."""

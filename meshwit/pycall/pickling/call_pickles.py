@@ -45,9 +45,10 @@ def answer_of(
 
 def run_call(call: bytes, buffers: Iterable[Buffer | Blob], code: object) -> Any:
     """Unpickle a call and make it. `code` is its function, if that was pickled separately."""
-    with CallLoading.section():
-        function, arguments, named = loaded(call, buffers)
-        function = function if code is None else function_of(code)
+    function, arguments, named = loaded(call, buffers)
+    function = function if code is None else function_of(code)
+    if function is not CallLoading.group_runner:
+        CallLoading.end()
     sys.audit(CALL_BEGINS, function, arguments)
     return function(*arguments, **named)
 

@@ -16,6 +16,7 @@ from meshwit.files.output_capture import Capture
 from meshwit.model.joined_output import split_streams
 from meshwit.moved_modules import use_released_name
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
+from meshwit.pycall.pickling.call_loading import CallLoading
 from meshwit.pycall.pickling.call_pickles import function_of, loaded, pickled_reason, pickled_result
 from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.pickling.fresh_callables import fresh
@@ -71,6 +72,7 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
         first: the first call's `map` index, used to label output.
     """
     function = fresh(function) if code is None else function_of(code)
+    CallLoading.end()
     function = _announcing(function, calls) if ForeignFiles.current else function
     values: list[Any] = []
     printed = ["", ""]
@@ -131,4 +133,5 @@ def _kept(head: bytes, buffers: list[memoryview]) -> tuple[Any, ...]:
     return head, [pickle.PickleBuffer(bytes(each)) for each in buffers]
 
 
+CallLoading.group_runner = call_all
 use_released_name(__name__)

@@ -10,7 +10,6 @@ from types import ModuleType
 from typing import Any
 
 from meshwit.lazy import is_installed
-from meshwit.pycall.pickling.call_loading import CallLoading
 from meshwit.pycall.worker.import_watch import ImportWatch
 
 
@@ -40,8 +39,7 @@ class ImportEffects:
 
         def call(item: Any) -> Any:
             if self._are_due:
-                with CallLoading.section():
-                    self._run()
+                self._run()
             return function(item)
 
         return call

@@ -11,6 +11,7 @@ from meshwit.peer.exec.pool_core import (
     KILL_AFTER_S,
     QUEUE_MAX_PER_SLOT,
     START_TIMEOUT_S,
+    WARM_UP_S_MAX,
     PoolCore,
     PoolFullError,
 )
@@ -45,7 +46,7 @@ class Dialogue:
 
     def __getattr__(self, name):
         def say(*args, **kwargs):
-            if name not in ("take_back", "release", "drop"):
+            if name not in ("take_back", "release", "drop", "warm_up"):
                 kwargs["now"] = self.now
             return self.heard(getattr(self.core, name)(*args, **kwargs))
 
@@ -472,6 +473,56 @@ def test_spared_worker_is_killed_if_stuck():
     pool.now = pool.core.next_deadline()
     assert pool.now == 5.0 + START_TIMEOUT_S
     assert pool.tick() == [Kill(0)]
+
+
+def make_warming_pool():
+    """Return a pool whose only process loads a call of tenant "a" that it has given back, at time 5."""
+    pool = Dialogue(steps=())
+    for step, tenant in enumerate("aab", 1):
+        pool.core.prepare(step, tenant=tenant, warms_up=True)
+    pool.running(1).take_back(0)
+    pool.now = 5.0
+    assert pool.recalled(0, 1, 0) == [TakenBack(0, [0], True, True)]
+    return pool
+
+
+def test_starting_worker_loads_a_run_that_leaves():
+    pool = Dialogue(steps=())
+    pool.core.prepare(1, tenant="a", warms_up=True)
+    pool.submit(1, 3)
+    assert pool.warm_up({1}) == [SendPrepare(0, 1), SendRun(0, 2, 1, 1, range(3), loads_only=True)]
+    assert pool.warm_up({1}) == []
+    assert pool.take_back(1) == [TakenBack(1, [0, 1, 2], True, True)]
+    assert pool.cancel(1, unbegun=[0]) == [SendRelease(0, 1)]
+    assert pool.ready(0) == [] and pool.core.is_loading(1)
+    assert pool.results(0, 2, 0, 0, True) == [] and pool.core.is_idle(0)
+
+
+def test_later_steps_do_not_extend_a_warm_up():
+    pool = make_warming_pool()
+    pool.now = 100.0
+    pool.cancel(1, unbegun=[0])
+    assert pool.submit(1, 1, step=2) == [SendPrepare(0, 2), SendRun(0, 2, 1, 2, range(1))]
+    assert pool.tick() == []
+    pool.now = pool.core.next_deadline()
+    assert (pool.now, pool.tick()) == (5.0 + WARM_UP_S_MAX, [Kill(0)])
+    assert pool.exited(0, "killed by SIGKILL", serial=1) == [Spawn(0)]
+
+
+def test_warm_up_gives_way_to_another_tenant():
+    pool = make_warming_pool()
+    assert pool.core.wants_more() == 2
+    assert pool.submit(1, 1, step=3) == [Kill(0)] and pool.core.is_dismissed(0)
+
+
+@pytest.mark.parametrize("warms_up", [False, True])
+def test_importing_task_outlasts_only_a_step_that_warms_up(warms_up):
+    pool = Dialogue(steps=())
+    pool.core.prepare(1, tenant="a", warms_up=warms_up)
+    assert (Kill(0) in pool.running(3).cancel(1, importing=[0])) is not warms_up
+    if warms_up:
+        assert pool.recalled(0, 1, 1) == pool.observed(0, 1, 0, 5.0, 0) == []
+        assert pool.observed(0, 1, 0, START_TIMEOUT_S + 1, 0) == [Kill(0)]
 
 
 def test_workers_that_cannot_start():

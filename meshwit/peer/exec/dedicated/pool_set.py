@@ -5,8 +5,8 @@ nothing of other steps. So such a step runs each batch in a **dedicated** pool o
 the same GPUs reuse, and which ends with the step. The caller limits the batches that run at once.
 
 A step in a built environment or a file view has dedicated processes too. They stay for the next step of the same
-caller, as shared ones do, because imports are slow. One that is still starting ends with its step, since the caller's
-files are no longer served.
+caller, as shared ones do, because imports are slow. One that is still starting stays only if its step
+`warms_up`, since otherwise the caller's files are no longer served.
 """
 
 from __future__ import annotations
@@ -14,10 +14,9 @@ from __future__ import annotations
 import asyncio
 import itertools
 import math
-from collections import deque
-from collections.abc import Callable, Container, Iterable, Sequence, Set
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Protocol
+from typing import Any, Protocol
 
 import msgspec
 
@@ -26,11 +25,6 @@ from meshwit.files.live_output import OutputChunk, OutputCursor
 from meshwit.peer.exec.batches import BatchResults, OnDeath, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.exec.process_start import Fork
-
-ABORTED_STARTS_MAX: Final = 2
-"""After this many steps of a caller have ended before their process had started, the next process keeps its first call.
-If lower, a program with a few short steps waits for it. If higher, one with many goes longer without this device."""
-_REMEMBERED_STARTS: Final = 64
 
 
 class TaskPool(Protocol):
@@ -50,10 +44,11 @@ class TaskPool(Protocol):
         once: bool = False,
         tenant: str = "",
         tasks_max: int = 0,
+        warms_up: bool = False,
         on_death: OnDeath | None = None,
     ) -> None: ...
     def release(self, step_id: int) -> None: ...
-    def cancel(self, step_id: int) -> None: ...
+    def cancel(self, step_id: int, *, is_complete: bool = False) -> None: ...
     def submit(self, batch: TaskBatch, on_results: OnResults, on_started: OnStarted | None = None) -> None: ...
     async def take_back(self, batch_id: int, numbers: Iterable[int] | None = None) -> list[int]: ...
     def drop(self, batch_id: int, numbers: Iterable[int]) -> None: ...
@@ -80,7 +75,6 @@ class _Dedicated:
     step: _DedicatedStep
     gpus: tuple[str, ...]
     batch_id: int = 0
-    kept_item: int | None = None
 
     @property
     def is_idle(self) -> bool:
@@ -95,7 +89,6 @@ class PoolSet:
         self._steps: dict[int, _DedicatedStep] = {}
         self._dedicated: dict[int, _Dedicated] = {}
         self._in_shared: set[int] = set()
-        self._aborted_starts: deque[object] = deque(maxlen=_REMEMBERED_STARTS)
         self._closing: set[asyncio.Task[None]] = set()
 
     def prepare(
@@ -134,16 +127,31 @@ class PoolSet:
         except ValueError:
             self.shared.cancel(step_id)
 
-    def cancel(self, step_id: int) -> None:
+    def cancel(self, step_id: int, *, is_complete: bool = False) -> None:
         """As `WorkerPool.cancel`."""
         if self._steps.pop(step_id, None) is None or step_id in self._in_shared:
             self._in_shared.discard(step_id)
-            self.shared.cancel(step_id)
-        own = {slot: each for slot, each in self._dedicated.items() if each.step_id == step_id}
-        starting = [each.step.kept_for for each in own.values() if each.step.kept_for and each.pool.is_starting]
-        self._aborted_starts += starting[:1]
-        for slot, dedicated in own.items():
-            if dedicated.pool.is_starting or not (dedicated.is_idle and dedicated.step.kept_for):
+            self.shared.cancel(step_id, is_complete=is_complete)
+        for slot, dedicated in [pair for pair in self._dedicated.items() if pair[1].step_id == step_id]:
+            step, pool = dedicated.step, dedicated.pool
+            is_usable = dedicated.is_idle and not pool.is_starting
+            if step.kept_for and step.options.get("warms_up") and not is_usable:
+                pool.cancel(step_id, is_complete=is_complete)
+                is_usable = pool.is_starting
+            if not (step.kept_for and is_usable):
+                self._close(slot)
+
+    def is_loading(self, step_id: int) -> bool:
+        """As `WorkerPool.is_loading`."""
+        pools = self.shared, *(each.pool for each in self._dedicated.values())
+        return any(pool.is_loading(step_id) for pool in pools if isinstance(pool, WorkerPool))
+
+    def end_warm_ups(self, tenant: str) -> None:
+        """As `WorkerPool.end_warm_ups`."""
+        if isinstance(self.shared, WorkerPool):
+            self.shared.end_warm_ups(tenant)
+        for slot, dedicated in list(self._dedicated.items()):
+            if dedicated.step.options.get("tenant") == tenant and dedicated.is_idle and dedicated.pool.is_starting:
                 self._close(slot)
 
     def interrupt(self, step_id: int) -> None:
@@ -169,15 +177,8 @@ class PoolSet:
             on_results(results)
 
         dedicated = self._dedicated[slot]
-        insists = not dedicated.batch_id and self._aborted_starts.count(dedicated.step.kept_for) >= ABORTED_STARTS_MAX
-        dedicated.kept_item = batch.numbers[0] if insists and batch.numbers else None
         dedicated.batch_id = batch.batch_id
         dedicated.pool.submit(batch, renumber, on_started)
-
-    async def take_back(self, batch_id: int, numbers: Set[int]) -> list[int]:
-        """As `WorkerPool.take_back`, but see `ABORTED_STARTS_MAX`."""
-        kept = {each.kept_item for each in self._dedicated.values() if each.batch_id == batch_id}
-        return await self.pool_of(batch_id).take_back(batch_id, numbers - kept)
 
     def pool_of(self, batch_id: int) -> TaskPool:
         """The pool that has a batch."""
@@ -231,7 +232,7 @@ class PoolSet:
         own = [slot for slot, each in idle.items() if each.step is step and each.gpus == batch.gpus]
         own += [slot for slot, each in idle.items() if step.kept_for and each.step.kept_for == step.kept_for]
         own.sort(key=lambda slot: idle[slot].pool.is_starting)
-        for slot, dedicated in idle.items():
+        for slot, dedicated in sorted(idle.items(), key=lambda pair: pair[1].pool.is_starting):
             is_crowded = not own and len(self._dedicated) >= self.shared.size
             if slot not in own and (is_crowded or set(dedicated.gpus) & set(batch.gpus)):  # it may hold GPU memory
                 self._close(slot)

@@ -82,7 +82,7 @@ class FolderService:
         if self._listener is None:
             self._listener = socket.create_server(("127.0.0.1", 0))
             self._spawn(self._listen())
-        self._steps = {secret: each for secret, each in self._steps.items() if self._worker.host.hosted(each)}
+        self._steps = {key: each for key, each in self._steps.items() if self._worker.warm_ups.find_address(each)}
         self._steps[secret := secrets.token_bytes(_SECRET_BYTES)] = step
         return self._listener.getsockname()[1], secret
 
@@ -116,7 +116,7 @@ class FolderService:
         self._say(peer, FolderResponse(request.serial), [msgspec.msgpack.encode(answer)])
 
     async def _handle_request(self, peer: PeerId, request: FolderRequest, body: bytes) -> FolderAnswer:
-        job = self._leader.job_of_step(request.step) if self._is_own(peer) else None
+        job = self._leader.job_for_reading(request.step, peer) if self._is_own(peer) else None
         if not (job and job.calling and job.calling.folder):
             return FolderAnswer(refusal="the caller's folder is not available")
         worker, system = self._leader.workers.get(peer), job.calling.system
@@ -127,6 +127,8 @@ class FolderService:
             if job.calling.is_away:
                 return FolderAnswer(refusal="the caller's device is away")
             return FolderAnswer(locations=await asyncio.to_thread(locate_for_caller, query, job.calling.environment))
+        if isinstance(query, Commit | Conclude) and job.ended.is_set():
+            return FolderAnswer(refusal="the job has ended")
         if stream := job.leader if isinstance(job.leader, StreamLeader) else None:
             stream.forbid_duplicates()
         if isinstance(query, ListRecent):
@@ -168,17 +170,17 @@ class FolderService:
             self._cache, self._cached_bytes = {}, 0
 
     async def _request(self, step: int, query: FolderQuery | CallQuery) -> FolderAnswer:
-        if (hosted := self._worker.host.hosted(step)) is None:
+        if (address := self._worker.warm_ups.find_address(step)) is None:
             return FolderAnswer(refusal="the job has ended")
         item = self._worker.pools.item_of(query.process) if isinstance(query, Commit | Conclude) else None
-        key = hosted.leader, next(self._serials)
+        key = address.leader, next(self._serials)
         self._pending[key] = asyncio.get_running_loop().create_future()
         try:
-            self._say(hosted.leader, FolderRequest(hosted.opened.step, key[1], item), [msgspec.msgpack.encode(query)])
+            self._say(address.leader, FolderRequest(address.step, key[1], item), [msgspec.msgpack.encode(query)])
             answer = await self._pending[key]
         finally:
             del self._pending[key]
-        failure = (blobs := stored_contents(answer.entries)) and await self._fetch(blobs, [hosted.leader])
+        failure = (blobs := stored_contents(answer.entries)) and await self._fetch(blobs, [address.leader])
         return FolderAnswer(refusal=failure) if failure else answer
 
     async def _read(self, step: int, query: Read) -> FolderAnswer:
