@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import subprocess
 import sys
 
 import msgspec
@@ -21,6 +22,7 @@ from meshwit.workspace.entries import EntryKind, PathEntry
 from meshwit.workspace.file_view.availability import CallerView, ViewTerms
 from meshwit.workspace.file_view.queries import (
     PRIVATE_LINK,
+    CommitChanges,
     DescribeCaller,
     ExaminePaths,
     FileBlocks,
@@ -105,9 +107,9 @@ def test_attack_access_by_other_owner_or_after_job(loopback, monkeypatch):  # no
                 answer = msgspec.msgpack.decode(await answers.get(), type=ViewAnswer)
                 return [] if answer.fault else [answer.data or answer.caller]
 
-            def open_job(view):
+            def open_job(view, process=0):
                 task = item_call(engine.registry.offer, "Program.Execute")
-                calling = CallerContext("tenant", view=view)
+                calling = CallerContext("tenant", view=view, process=process)
                 opened = engine.open_stream(task, lambda _: None, needs=StreamNeeds(), calling=calling)
                 engine.leader_service.append(opened, [None])  # a step begins with its first item
                 return opened
@@ -122,6 +124,15 @@ def test_attack_access_by_other_owner_or_after_job(loopback, monkeypatch):  # no
             assert await ask(ask_for(other_key)) == []
             engine.leader_service.append(job, [], last=True)
             await job.ended.wait()
+            assert await ask(ask_for(file)) == []
+            with subprocess.Popen([sys.executable, "-c", "open(0).read()"], stdin=subprocess.PIPE) as caller:
+                job = open_job(CallerView(ViewTerms("any"), os.fsencode(loopback)), caller.pid)
+                engine.leader_service._callers.note_worker(job, job.leader.explanations[1].number, bob.id)
+                engine.leader_service.cancel(job)
+                assert await ask(ask_for(file)) == [b"content"]
+                assert await ask(ask_for(other_key)) == await ask(CommitChanges({}, TaskObservations(), 0)) == []
+            step = job.leader.explanations[1].number
+            await until(lambda: not engine.leader_service.job_for_reading(step, bob.id), "the caller's end is seen")
             assert await ask(ask_for(file)) == []
             job = open_job(None)
             assert await ask(ask_for(file)) == []

@@ -1,6 +1,7 @@
 """Answers the file views of the jobs that this peer leads for a caller on its own device. Shell.
 
-Only devices of the same owner are served, and only while a step of the job runs.
+Only devices of the same owner are served, and only while a step of the job runs. After that, they may still read for
+as long as its Python caller runs; see `leader.lasting_callers`.
 """
 
 from __future__ import annotations
@@ -192,8 +193,9 @@ class ServedViews:
 
     async def answer(self, peer: PeerId, request: ViewRequest, query: ViewQuery) -> ViewAnswer:
         """Answer the query of a view on a peer, if that may have the files. Raises OSError and ValueError."""
-        job = self._leader.job_of_step(request.step) if peer == self._me or self._mesh.is_own(peer) else None
-        if job is None or (served := await self._open(job)) is None:
+        is_own, is_commit = peer == self._me or self._mesh.is_own(peer), isinstance(query, CommitChanges | CommitGroup)
+        job = self._leader.job_of_step(request.step) if is_commit else self._leader.job_for_reading(request.step, peer)
+        if not is_own or job is None or (served := await self._open(job)) is None:
             return describe_failure("was refused the caller's files")
         try:
             if isinstance(query, CommitChanges) and query.is_interim and query.observations.live:
