@@ -110,8 +110,8 @@ def dumps_with_files(
     protocol: int = 5,
     buffer_callback: Callable[[Any], object] | None = None,
     main_names: frozenset[str] = frozenset(),
+    persistent_id: Callable[[Any], object] | None = None,
 ) -> bytes:
     """Pickle by value, with mapped arrays as file references. Raises pickling errors."""
-    return dumps_by_value(
-        value, protocol, buffer_callback, (*reducers().items(), *tensor_reducers().items()), main_names
-    )
+    known = *reducers().items(), *tensor_reducers().items()
+    return dumps_by_value(value, protocol, buffer_callback, known, main_names, persistent_id)

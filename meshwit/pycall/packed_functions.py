@@ -1,7 +1,7 @@
 """Cache functions packed by value, since a loop may call one a thousand times.
 
 Packing captures the function's current globals, so it is repacked unless everything it refers to is unchanged and
-immutable: numbers, strings, modules, and other such functions.
+immutable: numbers, strings, modules, and other such functions. For large mutable data, see `large_functions`.
 """
 
 from __future__ import annotations

@@ -60,7 +60,8 @@ from meshwit.pycall.caller_state.state_capture import (
     settings_version,
 )
 from meshwit.pycall.folder_queries import locate
-from meshwit.pycall.function_calls import PackedFunction, pack_call, pack_function
+from meshwit.pycall.function_calls import PackedFunction, pack_call
+from meshwit.pycall.large_functions import LargeFunctions
 from meshwit.pycall.packed_functions import PackedFunctions
 from meshwit.pycall.pickling.array_buffers import wrap_buffer
 from meshwit.pycall.pickling.call_pickles import loaded, with_short_head
@@ -89,6 +90,8 @@ SAME_PYTHON: Final = f"python == {sys.version_info.major}.{sys.version_info.mino
 FIELD_BYTES_MAX: Final = 4 * 1024 * 1024
 """Larger settings and initializers are sent as blobs: peer messages are limited to 16 MiB."""
 _view_offer = lazy_module("meshwit.client.file_view_offer")
+_of_all_maps = LargeFunctions(expects_repeats=False)
+"""For the executors of `meshwit.map`, each of which makes only one map."""
 _map_numbers = itertools.count(1)
 _log = logging.getLogger("meshwit")
 Call = tuple[tuple[Any, ...], dict[str, Any]]
@@ -216,7 +219,8 @@ class CallStreams:
         self._blobs = BlobStore(user_folder())
         self._arrays = SharedArrays(self._blobs, here=self.here)
         self._bundles = BufferBundles(self._blobs, self._arrays.put)
-        self._functions = PackedFunctions(lambda function: pack_function(function, self._blobs, self._main_names))
+        self._functions = PackedFunctions(self._pack_function)
+        self._large_functions = LargeFunctions(expects_repeats=True)
         self._codec = installed().codec(self._blobs.wire_type())
         self._has_other_members = False
         self._shared = SharedFunctions()
@@ -370,6 +374,10 @@ class CallStreams:
 
     # --- inside ------------------------------------------------------------------------------------------------------
 
+    def _pack_function(self, function: Callable[..., Any]) -> PackedFunction:
+        known = _of_all_maps if self.reuses_processes else self._large_functions
+        return known.pack(function, self._blobs, self._main_names)
+
     def _label(self, series: CallSeries, calls: list[Call], places: Sequence[int]) -> list[ItemLabel]:
         numbered = () if self.here else itertools.zip_longest(places, calls)  # without a peer, nobody lists them
         return [series.label(place, call[0]) for place, call in numbered]
@@ -400,6 +408,7 @@ class CallStreams:
             self._closed = True
             self._arrays.forget()
             self._bundles.forget()
+            self._large_functions.forget()
             return self._all_streams()
 
     def _check_open(self) -> None:

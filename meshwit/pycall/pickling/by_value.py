@@ -72,17 +72,22 @@ def dumps_by_value(
     buffer_callback: Callable[[Any], object] | None = None,
     reducers: tuple[tuple[type, Callable[[Any], Any]], ...] = (),
     main_names: frozenset[str] = frozenset(),
+    persistent_id: Callable[[Any], object] | None = None,
 ) -> bytes:
     """Pickle a value. Raises the errors of pickling.
 
     Args:
         reducers: for further types.
         main_names: the globals that the recipient has from its own import of the main file.
+        persistent_id: as the method of `pickle.Pickler`.
     """
     file = io.BytesIO()
-    pickler = pickler_class((*reducers, *generator_reducers().items()))(
-        file, protocol=protocol, buffer_callback=buffer_callback
-    )
+    kind = pickler_class((*reducers, *generator_reducers().items()))
+    if persistent_id is None:
+        pickler = kind(file, protocol=protocol, buffer_callback=buffer_callback)
+    else:
+        pickler = _with_persistent_ids(kind)(file, protocol=protocol, buffer_callback=buffer_callback)
+        pickler.find_id = persistent_id
     pickler.main_names = main_names
     main_globals = vars(sys.modules["__main__"])
     pickler.globals_ref[id(main_globals)] = _Globals(
@@ -261,6 +266,12 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
         return True
 
     return Pickler
+
+
+@cache
+def _with_persistent_ids(kind: Any) -> Any:
+    """Other picklers lack the method, since it is called for every object."""
+    return type(kind.__name__, (kind,), {"persistent_id": lambda pickler, value: pickler.find_id(value)})
 
 
 _is_defined_here: weakref.WeakKeyDictionary[type, bool] = weakref.WeakKeyDictionary()
