@@ -44,6 +44,7 @@ class Entry(NamedTuple):
         sent: when the item was sent.
         place: its `map` index; None for a single call.
         label: its name in the job's list of items; None to leave it out.
+        on_timed: may get the seconds that its task took, before its outcome. The peer reports those of some tasks.
     """
 
     future: Future[Any]
@@ -51,6 +52,7 @@ class Entry(NamedTuple):
     sent: float = 0.0
     place: int | None = None
     label: ItemLabel | None = None
+    on_timed: Callable[[float], None] | None = None
 
 
 class Shortcut(Protocol):
@@ -141,7 +143,11 @@ class Stream(abc.ABC):
         return self.submit_many([item])[0]
 
     def submit_many(
-        self, items: Iterable[Any], places: Iterable[int | None] = (), labels: Iterable[ItemLabel] = ()
+        self,
+        items: Iterable[Any],
+        places: Iterable[int | None] = (),
+        labels: Iterable[ItemLabel] = (),
+        on_timed: Callable[[float], None] | None = None,
     ) -> list[Future[Any]]:
         """Submit many items at little more than the cost of one. Raises RuntimeError.
 
@@ -149,9 +155,10 @@ class Stream(abc.ABC):
             items: one per call.
             places: their `map` indices, used to label task output.
             labels: their names in the job's list of items.
+            on_timed: see `Entry`.
         """
         numbered = zip(items, chain(places, repeat(None)), chain(labels, repeat(None)), strict=False)
-        entries = [Entry(Future(), item, 0.0, place, label) for item, place, label in numbered]
+        entries = [Entry(Future(), item, 0.0, place, label, on_timed) for item, place, label in numbered]
         (self._heir or self)._adopt(entries)
         return [entry.future for entry in entries]
 
@@ -369,7 +376,7 @@ class Stream(abc.ABC):
             self._taken -= len(entries)
             for number, entry in enumerate(entries, start=first):
                 kept = entry.item if self.successor is not None and self.repeatable else None
-                self._flying[number] = Entry(entry.future, kept, now, entry.place)
+                self._flying[number] = Entry(entry.future, kept, now, entry.place, None, entry.on_timed)
         return first
 
     def _reject(self, entry: Entry, reason: Exception) -> None:
@@ -383,9 +390,15 @@ class Stream(abc.ABC):
         with self._lock:
             return self._closed and not (self._waiting or self._taken or self._followed)
 
-    def _deliver_outcomes(self, outcomes: Iterable[tuple[int, Any | TaskFault]], slots: int = 0) -> None:
+    def _deliver_outcomes(
+        self,
+        outcomes: Iterable[tuple[int, Any | TaskFault]],
+        slots: int = 0,
+        latest_task: tuple[int, float] | None = None,
+    ) -> None:
         """Deliver outcomes that arrived, and adjust the window."""
         with self._lock:
+            timed = self._flying.get(latest_task[0]) if latest_task else None
             found = [(entry, value) for number, value in outcomes if (entry := self._flying.pop(number, None))]
             more = bool(self._waiting)
             self._window.slots = slots or self._window.slots
@@ -394,6 +407,8 @@ class Stream(abc.ABC):
         if more:
             self._request_send()
         for entry, value in found:
+            if entry is timed and latest_task and entry.on_timed and not isinstance(value, TaskFault):
+                entry.on_timed(latest_task[1])
             self.deliver(entry, value)
 
     def deliver(self, entry: Entry, outcome: Any | TaskFault) -> None:

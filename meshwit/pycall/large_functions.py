@@ -15,7 +15,7 @@ from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
-from types import FunctionType, MethodType
+from types import BuiltinFunctionType, FunctionType, MethodType
 from typing import Any, Final
 
 from meshwit.blob import Blob
@@ -73,7 +73,7 @@ class LargeFunctions:
 
     def pack(self, function: Callable[..., Any], blobs: BlobStore, main_names: frozenset[str]) -> PackedFunction:
         """As `pack_function`."""
-        key, began = (_identify(function), main_names), time.perf_counter()
+        key, began = (identify_function(function), main_names), time.perf_counter()
         with self._lock:
             known = self._histories.pop(key, None)
         history = known or _History(self._expects_repeats)
@@ -97,11 +97,15 @@ class LargeFunctions:
             self._histories.clear()
 
 
-def _identify(function: Any) -> Hashable:
+def identify_function(function: Any) -> Hashable:
     """Return what stays the same if a loop creates its function anew in each round."""
     while type(function) in (partial, MethodType):
         function = function.func if type(function) is partial else function.__func__
-    return function.__code__ if type(function) is FunctionType else id(type(function))
+    if type(function) is FunctionType:
+        return function.__code__, function.__qualname__  # the name tells the results of one decorator apart
+    if type(function) is BuiltinFunctionType:
+        return function.__module__, function.__qualname__
+    return id(function if issubclass(type(function), type) else type(function))
 
 
 def _pack(history: _History, function: Callable[..., Any], blobs: BlobStore, names: frozenset[str]) -> PackedFunction:

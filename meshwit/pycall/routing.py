@@ -51,7 +51,7 @@ def choose_route(
     Args:
         fits_by_name: true if another device allows the function by name and the arguments are plain. It is costly, so
             it is called only if the answer matters.
-        has_large_code: the function is sent as a blob, which a group cannot carry.
+        has_large_code: the function is sent as a blob, and a device is too old to take that with a group.
     """
     if not any(pool) and fits_by_name():
         return CallRoute.BY_NAME

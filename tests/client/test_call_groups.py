@@ -11,11 +11,12 @@ import numpy as np
 import pytest
 
 import meshwit
-from meshwit.client.executor import map_read_ahead
+from meshwit.client.executor import call_durations, map_read_ahead
 from meshwit.plugins.discovery import installed
 from tests.served_engine import ServedEngine
 
 COUNT = 600
+LONG_S = 0.2
 
 
 @pytest.fixture(scope="module", params=["without a peer", "with one"], autouse=True)
@@ -24,6 +25,8 @@ def peer(request, tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("MESHWIT_HOME", str(home))
         patch.setattr(map_read_ahead, "SHORT_S", 60.0)  # all calls count as short, however busy the machine is
+        patch.setattr(call_durations, "SHORT_S", LONG_S / 2)
+        patch.setattr(call_durations, "GROUP_S", 60.0)
         with ServedEngine(home, installed()) if request.param == "with one" else nullcontext():
             yield
 
@@ -112,3 +115,70 @@ def test_calls_behind_group_survive_peer_stop(tmp_path, monkeypatch):
         executor.shutdown(wait=False)
     (tmp_path / "gate").touch()
     assert [*first, *results] == list(range(100))
+
+
+def make_task(data=b""):
+    """Return a function that tells whether it is called in a group."""
+
+    def task(value, sleep_s=0):
+        time.sleep(sleep_s)
+        return 1 // (value + 1) + value + len(data[:0]), os.sys._getframe(1).f_code.co_name == "call_all"
+
+    return task
+
+
+def count_grouped(results):
+    assert [value for value, _ in results] == [1, *range(1, len(results))]
+    return sum(is_grouped for _, is_grouped in results)
+
+
+@pytest.fixture
+def pool():
+    with meshwit.Pool(2) as made:
+        yield made
+
+
+def run_until_grouped(run, task, count=COUNT):
+    assert any(count_grouped(list(run(task, range(count)))) == count for _ in range(10))
+
+
+def test_a_function_with_large_data_is_grouped_too():
+    with meshwit.Pool(2, here=True) as pool:
+        run_until_grouped(pool.map, make_task(bytearray(1 << 17)))
+
+
+def test_a_pool_groups_calls_once_they_have_proved_short(pool):
+    task, delivered = make_task(), []
+    assert count_grouped(pool.map(task, range(COUNT))) == 0
+    run_until_grouped(pool.map, task)
+    results = pool.starmap_async(task, [(value, 0) for value in range(COUNT)], callback=delivered.append).get()
+    assert count_grouped(results) > COUNT // 2 and delivered == [results]
+    assert count_grouped(pool.map(task, range(COUNT), chunksize=1)) == count_grouped(pool.map(task, range(4))) == 0
+    assert count_grouped(pool.starmap(task, [(0,), *((value, 0) for value in range(1, COUNT))])) == 0
+
+
+def test_an_executor_groups_the_first_calls_of_a_later_map():
+    with meshwit.Executor(2) as executor:
+        run_until_grouped(executor.map, make_task(), 40)
+
+
+def test_calls_that_have_become_long_leave_their_groups(pool):
+    run_until_grouped(pool.map, task := make_task())
+    calls = [(value, LONG_S) for value in range(16)]
+    assert 0 < count_grouped(pool.starmap(task, calls)) <= 8
+    assert [count_grouped(pool.starmap(task, calls)) for _ in range(2)] == [0, 0]
+
+
+@pytest.mark.parametrize("failing", [0, 200])
+def test_an_error_in_a_group_of_a_pool_stops_no_other_call(pool, tmp_path, failing):
+    def write(value, is_real=False):
+        if is_real:
+            (tmp_path / str(1 / (value - failing))).touch(exist_ok=False)
+        return value or 1, os.sys._getframe(1).f_code.co_name == "call_all"
+
+    run_until_grouped(pool.map, write)
+    errors = []
+    result = pool.starmap_async(write, [(value, True) for value in range(COUNT)], error_callback=errors.append)
+    with pytest.raises(ZeroDivisionError) as raised:
+        result.get()
+    assert errors == [raised.value] and len(os.listdir(tmp_path)) == COUNT - 1

@@ -12,12 +12,13 @@ from concurrent.futures import Future
 from itertools import islice
 from typing import Any, Final
 
+from meshwit.blob import Blob
 from meshwit.client.streams import Entry, Stream
 from meshwit.peer.protocol.stream_needs import ItemLabel
 from meshwit.pycall.function_calls import PackedFunction, pack_call
 from meshwit.pycall.pickling.call_pickles import loaded
 from meshwit.pycall.pickling.fixed_types import FIXED
-from meshwit.pycall.worker.grouped_calls import FlatCalls, GroupOutcome, call_all
+from meshwit.pycall.worker.grouped_calls import FlatCalls, GroupOutcome, SeparateCode, call_all
 
 GROUP_BYTES_MAX: Final = 1 << 20
 """Calls with more data gain nothing from a group."""
@@ -31,6 +32,7 @@ class CallGroup:
         first: place of the first in its `map`.
         with_code: items of the stream have a place for a function's code.
         label: names a call by its place and arguments.
+        on_timed: gets `call_s` before the results are delivered.
 
     Attributes:
         future: ends when the task has, and the attributes below are set.
@@ -51,6 +53,7 @@ class CallGroup:
         *,
         with_code: bool,
         label: Callable[[int, tuple[Any, ...] | None], ItemLabel],
+        on_timed: Callable[[float], None],
     ) -> None:
         self.future: Future[None] = Future()
         self.values: list[Any] = []
@@ -58,15 +61,16 @@ class CallGroup:
         self.call_s = float("inf")
         self._stream = stream
         self._function = function
-        self._first, self._label = first, label
+        self._first, self._label, self._on_timed = first, label, on_timed
         self._code = (function.code,) if with_code else ()
         self._is_cancelled = False
         self._calls = calls if FIXED.issuperset(map(type, calls.arguments)) else self._pickle_calls(calls)
-        call = pickle.dumps((call_all, (function.by_reference, function.code, self._calls, first), {}), 5)
+        inline, blob = (SeparateCode, function.code) if isinstance(function.code, Blob) else (function.code, None)
+        call = pickle.dumps((call_all, (function.by_reference, inline, self._calls, first), {}), 5)
         if len(call) > GROUP_BYTES_MAX:
             raise ValueError("the calls are too large for a group")
         name = label(first, None)._replace(text=f"calls {first} to {first + len(calls) - 1}, as one task")
-        self._task = stream.submit_ahead((call, [], None) if with_code else (call, []), name)
+        self._task = stream.submit_ahead((call, [], blob) if with_code else (call, []), name)
         self._task.add_done_callback(self._on_done)
 
     def cancel(self) -> None:
@@ -105,6 +109,7 @@ class CallGroup:
                 return
             if task.exception() is None:
                 self._handle_outcome(task.result())
+            self._on_timed(self.call_s)
             made = len(self.values) + len(self.rest)
             left = islice(self._calls, made, None) if made < len(self._calls) else ()
             for place, call in enumerate(left, self._first + made):

@@ -24,6 +24,7 @@ from meshwit.client.connection.control_client import first_peer
 from meshwit.client.connection.peer_files import keep_if_same_files
 from meshwit.client.console import log_warning
 from meshwit.client.executor import remote_streams
+from meshwit.client.executor.call_durations import GROUPS_PER_SLOT, CallDuration, CallDurations
 from meshwit.client.executor.call_groups import CallGroup
 from meshwit.client.executor.calls_by_name import RepeatedCalls, SharedFunctions
 from meshwit.client.executor.direct_calls import DirectCalls
@@ -89,8 +90,9 @@ NO_FUNCTION: Final = (
 SAME_PYTHON: Final = f"python == {sys.version_info.major}.{sys.version_info.minor}"
 FIELD_BYTES_MAX: Final = 4 * 1024 * 1024
 """Larger settings and initializers are sent as blobs: peer messages are limited to 16 MiB."""
+_WITHOUT_LARGE_GROUPS: Final = frozenset({"0.1.0", "0.1.1", "0.1.2", "0.1.3"})
 _view_offer = lazy_module("meshwit.client.file_view_offer")
-_of_all_maps = LargeFunctions(expects_repeats=False)
+_shared_functions, _shared_durations = LargeFunctions(expects_repeats=False), CallDurations()
 """For the executors of `meshwit.map`, each of which makes only one map."""
 _map_numbers = itertools.count(1)
 _log = logging.getLogger("meshwit")
@@ -144,6 +146,7 @@ class CallSeries:
         function: a callable or an activity name.
         copies: copy all arguments of later calls, even large arrays, since they may change before being sent.
         number: counts the caller's maps from 1; 0 until one of its calls is labelled.
+        duration: learns from the tasks of a map, each of which makes `calls_per_task`.
     """
 
     function: Callable[..., Any] | str
@@ -152,6 +155,8 @@ class CallSeries:
     packed: PackedFunction | None = None
     copies: bool = False
     number: int = 0
+    duration: CallDuration = field(default_factory=CallDuration)
+    calls_per_task: int = 1
 
     def label(self, place: int | None, arguments: tuple[Any, ...] | None) -> ItemLabel:
         """The name of a call in the job's list of items. A single call has no place."""
@@ -222,7 +227,8 @@ class CallStreams:
         self._functions = PackedFunctions(self._pack_function)
         self._large_functions = LargeFunctions(expects_repeats=True)
         self._codec = installed().codec(self._blobs.wire_type())
-        self._has_other_members = False
+        self._durations = CallDurations()
+        self._has_other_members = self._has_old_members = False
         self._shared = SharedFunctions()
         self._broken = ""
         self._closed = False
@@ -284,7 +290,8 @@ class CallStreams:
         good = [at for at, each in enumerate(found) if isinstance(each, tuple)]
         places = [places[at] for at in good] if places else ()
         labels = self._label(series, [calls[at] for at in good], places)
-        submitted = iter(stream.submit_many([found[at] for at in good], places, labels))
+        on_timed = partial(series.duration.note, calls=series.calls_per_task) if places else None
+        submitted = iter(stream.submit_many([found[at] for at in good], places, labels, on_timed))
         return [next(submitted) if isinstance(each, tuple) else each for each in found]
 
     def capture(self, series: CallSeries) -> None:
@@ -293,12 +300,30 @@ class CallStreams:
             series.packed = series.packed or self._functions.packed(series.function)
             self._stream(self._form_for(series.packed), series.needs, series.snapshot)
 
+    def find_duration(self, function: Callable[..., Any] | str) -> CallDuration:
+        """Return what earlier maps have shown about the calls of a function."""
+        return (_shared_durations if self.reuses_processes else self._durations).find(function)
+
+    def plan_groups(self, series: CallSeries, count: int | None) -> int:
+        """Return the size of groups for a new map of so many calls; 0 if those should go one by one."""
+        if not (size := series.duration.group_size):
+            return 0
+        try:
+            self.capture(series)
+            assert series.packed is not None
+            slots = self._stream(self._form_for(series.packed), series.needs, series.snapshot).slots
+        except Exception:  # one by one, each call gets its own error
+            return 0
+        if count is not None:
+            size = min(size, count // (GROUPS_PER_SLOT * min(slots, self.tasks_max or slots)))
+        return size if size > 1 else 0
+
     def call_group(self, series: CallSeries, calls: FlatCalls, first: int) -> CallGroup | None:
         """Run `map` calls from index `first` as one task; None if they must run individually."""
         packed = series.packed
         if packed is None:  # its earlier calls were not pickled
             return None
-        is_large = isinstance(packed.code, Blob)
+        is_large = isinstance(packed.code, Blob) and self._has_old_members
         route = choose_route(CallPattern.SHORT_MAP, self._pool, series.needs.retries, has_large_code=is_large)
         if route is not CallRoute.GROUPED:
             return None
@@ -307,7 +332,15 @@ class CallStreams:
             stream = self._stream(form, series.needs, series.snapshot)
             if not stream.takes_blobs or stream.has_own_files:  # a group would hide those from the forecast
                 return None
-            return CallGroup(stream, packed, calls, first, with_code=form is BY_VALUE, label=series.label)
+            return CallGroup(
+                stream,
+                packed,
+                calls,
+                first,
+                with_code=form is BY_VALUE,
+                label=series.label,
+                on_timed=series.duration.note,
+            )
         except Exception:  # one by one, each call gets its own error
             return None
 
@@ -375,7 +408,7 @@ class CallStreams:
     # --- inside ------------------------------------------------------------------------------------------------------
 
     def _pack_function(self, function: Callable[..., Any]) -> PackedFunction:
-        known = _of_all_maps if self.reuses_processes else self._large_functions
+        known = _shared_functions if self.reuses_processes else self._large_functions
         return known.pack(function, self._blobs, self._main_names)
 
     def _label(self, series: CallSeries, calls: list[Call], places: Sequence[int]) -> list[ItemLabel]:
@@ -523,6 +556,7 @@ class CallStreams:
                 calling, python=python, view=view, local_paths=self.local_paths, process=os.getpid()
             )
             self._has_other_members = len(members) > 1
+            self._has_old_members = any(member.version in _WITHOUT_LARGE_GROUPS for member in members)
             if view is not None and self._has_other_members:
                 calling = msgspec.structs.replace(calling, loaded_files=pack_loaded_files())
         if self._peer is None:

@@ -248,7 +248,7 @@ class Executor(FuturesExecutor):
         if buffersize is not None and buffersize < 1:
             raise ValueError("buffersize must be None or > 0")
         sizes = [len(each) for each in iterables if isinstance(each, Sized)]
-        series = CallSeries(fn, self._needs)
+        series = CallSeries(fn, self._needs, duration=self._streams.find_duration(fn))
 
         def submit(calls: FlatCalls, first: int, may_change: bool) -> list[Future[Any]]:
             series.copies = may_change
@@ -268,7 +268,8 @@ class Executor(FuturesExecutor):
         inputs = [tuple(each) if isinstance(each, list | set | dict) else each for each in iterables]  # snapshot
         line = ProgressLine(min(sizes, default=None)) if progress else None
         bytes_max = int(AHEAD_SHARE_MAX * usable_memory_bytes()) if self.on_demand and not sizes else None
-        run = MapRun(inputs, bool(sizes), submit, submit_group, line, bytes_max, buffersize or math.inf)
+        group = self._streams.plan_groups(series, min(sizes, default=None)) if timeout is None else 0
+        run = MapRun(inputs, bool(sizes), submit, submit_group, line, bytes_max, buffersize or math.inf, group)
         if run.more:
             with self._lock:
                 self._runs.append(run)

@@ -109,7 +109,7 @@ class LocalStream(Stream):
         while True:
             match self._outcomes.get():
                 case list(outcomes):
-                    self._deliver_outcomes(outcomes)
+                    self._deliver_outcomes(outcomes, latest_task=self._job.latest_task)
                 case events.Printed() | events.PeersLeftOut() | events.Borrowed() as event:
                     self._show_event(event)
                 case end:

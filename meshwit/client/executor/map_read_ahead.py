@@ -14,6 +14,7 @@ from types import GeneratorType
 from typing import Any, Final, TypeAlias
 
 from meshwit.client import session
+from meshwit.client.executor.call_durations import GROUP_CALLS_MAX, GROUP_S, SHORT_S
 from meshwit.client.executor.call_groups import CallGroup
 from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.pycall.pickling.fixed_types import FIXED
@@ -24,10 +25,6 @@ AHEAD_MAX: Final = 4096
 AHEAD_MIN: Final = 4
 CHUNK: Final = 64
 CHUNK_MAX: Final = 1024
-SHORT_S: Final = 0.001
-"""Calls go in groups once their results follow each other within this time."""
-GROUP_S: Final = 0.01
-"""Target group duration. If lower, task overhead dominates; if higher, slots finish unevenly."""
 
 Submit: TypeAlias = Callable[[FlatCalls, int, bool], list[Future[Any]]]
 SubmitGroup: TypeAlias = Callable[[FlatCalls, int], CallGroup | None]
@@ -43,6 +40,8 @@ class MapRun:
         submit_group: runs them as a group, if possible.
         ahead_bytes_max: size limit for arguments read ahead, estimated from the latest.
         ahead_max: calls submitted ahead of the consumer.
+        group: the size of the first groups, if earlier maps have shown that the calls are short. Otherwise they go in
+            groups once their results follow each other within `SHORT_S`.
 
     Attributes:
         more: unsubmitted calls may remain.
@@ -57,6 +56,7 @@ class MapRun:
         progress: ProgressLine | None,
         ahead_bytes_max: int | None = None,
         ahead_max: float = math.inf,
+        group: int = 0,
     ) -> None:
         self.more = True
         self._arity = max(1, len(inputs))
@@ -70,8 +70,8 @@ class MapRun:
         self._progress = progress
         self._ahead: deque[Future[Any] | CallGroup] = deque()
         self._submitted = self._taken = 0
-        self._look_ahead = CHUNK
-        self._group = 0
+        self._look_ahead = AHEAD_MAX if group and is_sized else CHUNK
+        self._group = group if is_sized else min(group, CHUNK // 2)
         """Calls in a group; 0 while they go one by one."""
         self._groups_from = 0
         """If grouping did not pay off, it is retried once the call count doubles."""
@@ -80,7 +80,7 @@ class MapRun:
         self._ahead_max = ahead_max
         self._fitting = ahead_max if ahead_bytes_max is None else 1
         """Calls that may be ahead, by their size and by `ahead_max`."""
-        self._fill(CHUNK)
+        self._fill(self._look_ahead)
 
     def finish(self) -> None:
         """Submit the remaining calls, unless the input may be infinite."""
@@ -124,7 +124,7 @@ class MapRun:
         if group.call_s > SHORT_S:
             self._end_groups()
         elif self._group:
-            self._group = min(AHEAD_MAX // 2, math.ceil(GROUP_S / max(group.call_s, 1e-9)))
+            self._group = min(GROUP_CALLS_MAX, math.ceil(GROUP_S / max(group.call_s, 1e-9)))
             self._look_ahead = AHEAD_MAX
         return group.values
 

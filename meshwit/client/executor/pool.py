@@ -15,6 +15,7 @@ from multiprocessing.pool import RemoteTraceback  # type: ignore[attr-defined]
 from typing import Any, Final, Self, TypeAlias
 
 from meshwit.bench.memory import usable_memory_bytes
+from meshwit.client.executor.call_groups import CallGroup
 from meshwit.client.executor.call_streams import CallSeries
 from meshwit.client.executor.executor import AHEAD_SHARE_MAX, Executor
 from meshwit.client.executor.map_read_ahead import AHEAD_MIN, estimate_bytes
@@ -22,12 +23,13 @@ from meshwit.client.executor.pool_results import AsyncResult, Callback, ChunkOut
 from meshwit.client.session import WAIT_SLICE_S
 from meshwit.client.task_errors import TRACEBACK_NOTE
 from meshwit.pycall.worker.chunked_calls import bind_chunks
+from meshwit.pycall.worker.grouped_calls import FlatCalls
 
 Function: TypeAlias = Callable[..., Any]
 Chunk: TypeAlias = list[tuple[Any, ...]]
 TASKS_MAX: Final = 2048
-"""A map is divided into at most this many tasks by default, and `imap` has at most this many under way. More would slow
-down short calls; fewer would leave a large mesh unevenly loaded."""
+"""A map is divided into at most this many tasks, unless it has a `chunksize` or goes in groups. `imap` has at most this
+many under way. More would slow down short calls; fewer would leave a large mesh unevenly loaded."""
 
 
 class Pool:
@@ -95,7 +97,10 @@ class Pool:
         return result
 
     def map(self, func: Function, iterable: Iterable[Any], chunksize: int | None = None) -> list[Any]:
-        """Return the values for all items. If a call raises, so does this, once the other tasks have ended."""
+        """Return the values for all items. If a call raises, so does this, once the other tasks have ended.
+
+        Without a `chunksize`, the calls go in groups if those of the function's earlier maps were short.
+        """
         return self.starmap(func, zip(iterable), chunksize)
 
     def map_async(
@@ -125,11 +130,13 @@ class Pool:
         """Start a `starmap`."""
         self._check_running()
         calls = [tuple(arguments) for arguments in iterable]
-        size = max(1, math.ceil(len(calls) / TASKS_MAX) if chunksize is None else chunksize)
-        chunks = [calls[start : start + size] for start in range(0, len(calls), size)]
         result = AsyncResult(self, callback, error_callback, is_list=True)
         with self._submitting(result):
-            self._submit(result, self._begin_series(func, size), 0, chunks, size)
+            series = self._begin_series(func, 1)
+            first = self._submit_groups(result, series, calls) if chunksize is None else 0
+            size = max(1, math.ceil((len(calls) - first) / TASKS_MAX) if chunksize is None else chunksize)
+            chunks = [calls[start : start + size] for start in range(first, len(calls), size)]
+            self._submit(result, series if size == 1 else self._begin_series(func, size), first, chunks, size)
         return result
 
     def imap(self, func: Function, iterable: Iterable[Any], chunksize: int = 1) -> IMapIterator:
@@ -185,7 +192,24 @@ class Pool:
             self._collector.seal(result)
 
     def _begin_series(self, function: Function, size: int) -> CallSeries:
-        return CallSeries(bind_chunks(function) if size > 1 else function, self._executor._needs)
+        duration, called = (
+            self._executor._streams.find_duration(function),
+            bind_chunks(function) if size > 1 else function,
+        )
+        return CallSeries(called, self._executor._needs, duration=duration, calls_per_task=size)
+
+    def _submit_groups(self, result: AsyncResult, series: CallSeries, calls: Chunk) -> int:
+        """Submit calls in groups for as long as that is possible, and return how many those are."""
+        streams = self._executor._streams
+        size = streams.plan_groups(series, len(calls))
+        for first in range(0, len(calls), size) if size else ():
+            some = calls[first : first + size]
+            flat = FlatCalls(list(itertools.chain.from_iterable(some)), len(some[0]))
+            is_regular = flat.arity and len(set(map(len, some))) == 1
+            if not is_regular or (group := streams.call_group(series, flat, first)) is None:
+                return first
+            self._collector.follow_group(result, first, group)
+        return len(calls) if size else 0
 
     def _submit(
         self, result: PoolResult, series: CallSeries, first: int, chunks: list[Chunk], size: int
@@ -266,6 +290,19 @@ class _ResultCollector:
 
         self._steps.put(partial(self._count, result, 1))
         future.add_done_callback(deliver)
+
+    def follow_group(self, result: PoolResult, first: int, group: CallGroup) -> None:
+        def deliver(done: Future[None]) -> None:
+            if done.cancelled() or done.exception() is not None:
+                self._steps.put(partial(result.add, first, _read_outcome(done, is_chunk=False)))
+            else:
+                self._steps.put(partial(result.add, first, group.values))
+                for number, future in enumerate(group.rest, first + len(group.values)):
+                    self.follow(result, number, future, is_chunk=False)
+            self._steps.put(partial(self._count, result, -1))
+
+        self._steps.put(partial(self._count, result, 1))
+        group.future.add_done_callback(deliver)
 
     def fail(self, result: PoolResult, number: int, error: BaseException) -> None:
         self._steps.put(partial(result.add, number, error))

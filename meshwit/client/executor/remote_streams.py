@@ -211,9 +211,8 @@ class RemoteStream(Stream):
                         self._bytes_out -= sum(self._sizes.pop(number, 0) for number in message.numbers)
                     self.wanted = message.wanted
                     pairs = zip(message.numbers, values, strict=True)
-                    self._deliver_outcomes(
-                        [(number, message.failures.get(number, value)) for number, value in pairs], message.slots
-                    )
+                    outcomes = [(number, message.failures.get(number, value)) for number, value in pairs]
+                    self._deliver_outcomes(outcomes, message.slots, message.latest_task)
                 case Happened():
                     event = event_of(message)
                     if isinstance(event, events.StreamEvent):

@@ -267,6 +267,10 @@ class StreamRun(Protocol):
         """See `StreamLeader.wanted`."""
 
     @property
+    def latest_task(self) -> tuple[int, float] | None:
+        """See `RunningJob`."""
+
+    @property
     def device(self) -> str:
         """This device's name in output prefixes; empty if it is alone."""
 

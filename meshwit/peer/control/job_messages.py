@@ -241,7 +241,7 @@ class Ended(msgspec.Struct, frozen=True, tag="ended"):
 
 class Outcomes(msgspec.Struct, frozen=True, tag="outcomes"):
     """Outcomes of stream items: the list of their values, with None for failed ones, and the reasons of the
-    failures. `slots` and `wanted` are those of the `StreamLeader`."""
+    failures. `slots` and `wanted` are those of the `StreamLeader`, and `latest_task` is that of the `RunningJob`."""
 
     numbers: list[int]
     header: bytes
@@ -249,6 +249,7 @@ class Outcomes(msgspec.Struct, frozen=True, tag="outcomes"):
     failures: dict[int, TaskFault] = {}
     slots: int = 0
     wanted: int = 0
+    latest_task: tuple[int, float] | None = None
 
 
 class StreamEnded(msgspec.Struct, frozen=True, tag="stream_ended"):

@@ -152,10 +152,11 @@ async def _notify(
                 await outcomes.changed.wait()
                 continue
             some = [outcomes.waiting.popleft() for _ in range(min(OUTCOMES_MAX, len(outcomes.waiting)))]
+            state = stream.slots, stream.wanted, stream.latest_task
             if outcome_bytes * len(some) < QUICK_BYTES:
-                messages = outcomes_messages(some, codec, stream.slots, stream.wanted)
+                messages = outcomes_messages(some, codec, *state)
             else:
-                messages = await asyncio.to_thread(outcomes_messages, some, codec, stream.slots, stream.wanted)
+                messages = await asyncio.to_thread(outcomes_messages, some, codec, *state)
             outcome_bytes = sum(map(len, messages)) // len(some)
             for number, _ in some:  # first: the client sends more as soon as it has one of them
                 held.pop(number, None)
@@ -165,7 +166,9 @@ async def _notify(
         ending.cancel()
 
 
-def outcomes_messages(outcomes: Sequence[Outcome], codec: Codec, slots: int, wanted: int = 0) -> list[bytes]:
+def outcomes_messages(
+    outcomes: Sequence[Outcome], codec: Codec, slots: int, wanted: int = 0, latest_task: tuple[int, float] | None = None
+) -> list[bytes]:
     """Encode outcomes as messages of moderate size. A value that cannot be encoded becomes a failure."""
     failures = {number: value for number, value in outcomes if isinstance(value, TaskFault)}
     values = [None if number in failures else value for number, value in outcomes]
@@ -183,4 +186,4 @@ def outcomes_messages(outcomes: Sequence[Outcome], codec: Codec, slots: int, wan
         half = len(outcomes) // 2
         halves = outcomes[:half], outcomes[half:]
         return [message for some in halves for message in outcomes_messages(some, codec, slots, wanted)]
-    return [encode(Outcomes(numbers, header, buffers, failures, slots, wanted))]
+    return [encode(Outcomes(numbers, header, buffers, failures, slots, wanted, latest_task))]

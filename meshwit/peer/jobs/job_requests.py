@@ -603,6 +603,11 @@ class LedStream:
         return self._leader.wanted
 
     @property
+    def latest_task(self) -> tuple[int, float] | None:
+        """See `RunningJob`."""
+        return self._job.latest_task
+
+    @property
     def device(self) -> str:
         """This device's name in output prefixes; empty if it is alone."""
         return self._leader_service.name if len(self._leader_service.workers) > 1 else ""

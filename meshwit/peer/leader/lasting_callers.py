@@ -98,7 +98,7 @@ class LastingCallers:
                 self._send(peer, CloseStep(step, ended_tenant=job.calling.tenant))
             return
         key = job.calling.tenant, job.calling.view is not None
-        caller = self._callers[key] = self._callers.pop(key, None) or _Caller(process, job)
+        caller = self._callers[key] = self._callers.pop(key, _Caller(process, job))
         caller.job, caller.ended_at, caller.steps[step] = job, self._loop.time(), None
         caller.last_steps |= dict.fromkeys(peers, step)
         if len(caller.steps) > STEPS_MAX:

@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import secrets
 import time
+from array import array
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -78,6 +79,7 @@ from meshwit.peer.protocol.peer_contributions import JobAccount
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import (
     JobMessage,
+    TaskResults,
     ToLeader,
 )
 from meshwit.peer.rates.item_durations import ItemDurations
@@ -495,6 +497,7 @@ class LeaderService:
                     self.on_verdict(effect)
                 case DeliverOutcomes(outcomes=outcomes):
                     assert job.on_outcomes is not None
+                    job.latest_task = _time_last_task(report.done) if report else job.latest_task
                     job.on_outcomes(outcomes)
                 case RecordAnswer() | RecordResults() | RecordConclusion() | RecordIntent() | RecordSleep():
                     assert job.recorder is not None
@@ -568,6 +571,14 @@ class LeaderService:
 
     def _call_inline(self, effect: RunInline) -> Answer:
         return call_inline(self._registry.offer, effect)
+
+
+def _time_last_task(done: TaskResults) -> tuple[int, float] | None:
+    seconds, numbers = array("f"), done.items.numbers
+    if not numbers or len(done.seconds) != seconds.itemsize * len(numbers):
+        return None
+    seconds.frombytes(done.seconds[-seconds.itemsize :])
+    return numbers[-1], seconds[0]
 
 
 def new_id() -> str:

@@ -67,6 +67,7 @@ class RunningJob:
         feed: its events.
         shown: the events for followers: the same, or those of all the caller's streams.
         latest_file: the latest file result of a Grid step.
+        latest_task: the item of a stream's latest result, and the seconds that its task took.
         epoch: of this leadership, with its `rank`; 0 if the job ends with its leader.
         submitter: the peer it was submitted on.
         ticket: its place in the queue; None on a peer that stores no jobs.
@@ -104,6 +105,7 @@ class RunningJob:
         self.ended_at: float | None = None
         self.ended = asyncio.Event()
         self.latest_file: events.ItemFile | None = None
+        self.latest_task: tuple[int, float] | None = None
         self.epoch = self.rank = 0
         self.released = False
         self.borrows = self.verifies_all = self.keeps_unchecked = False

@@ -21,5 +21,5 @@ class CallLoading:
     may_withdraw = False
     """Holds for the step that was loaded last. It is false on the caller's device, where an argument such as a pipe
     can be unpickled only once."""
-    group_runner: object = None
+    group_runner = object()
     """The function that makes a group of calls. It loads their function first, so it calls `end` itself."""

@@ -46,9 +46,11 @@ def answer_of(
 def run_call(call: bytes, buffers: Iterable[Buffer | Blob], code: object) -> Any:
     """Unpickle a call and make it. `code` is its function, if that was pickled separately."""
     function, arguments, named = loaded(call, buffers)
-    function = function if code is None else function_of(code)
     if function is not CallLoading.group_runner:
+        function = function if code is None else function_of(code)
         CallLoading.end()
+    elif code is not None:
+        arguments = arguments[0], code, *arguments[2:]
     sys.audit(CALL_BEGINS, function, arguments)
     return function(*arguments, **named)
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
+from meshwit.blob import Blob
 from meshwit.files.output_capture import Capture
 from meshwit.model.joined_output import split_streams
 from meshwit.moved_modules import use_released_name
@@ -62,7 +63,14 @@ class GroupOutcome(NamedTuple):
         return [self.seconds, *(loaded(*each) if type(each) is tuple else each for each in self.values)]
 
 
-def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[Any], first: int) -> GroupOutcome:
+class SeparateCode:
+    """Stands for the `code` of a group, if that is a blob beside its pickle.
+
+    An earlier release would pass the whole group to that function. It lacks this class, so the task fails there.
+    """
+
+
+def call_all(function: Callable[..., Any], code: bytes | Blob | None, calls: Iterable[Any], first: int) -> GroupOutcome:
     """Run calls until one fails or time runs out.
 
     Args:
