@@ -1,5 +1,6 @@
 """A job does not wait for a device that is still importing what a call needs, or fetching its files."""
 
+import os
 import shlex
 import shutil
 import tempfile
@@ -9,7 +10,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.accounts import with_view_and_copies
+from tests.accounts import COPIES, with_view_and_copies
+from tests.environments.packages import install
+from tests.file_view.environments import ACTIVATE, PACKAGES, make_environment
 from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for
 from tests.patience import PATIENCE_S
@@ -110,6 +113,37 @@ def run_until(name, function=heavy.work):
             return
     raise AssertionError(name)
 """
+PACKAGE = """
+import os, time
+IMPORTER, is_home = os.getpid(), os.stat("/proc/self/ns/net").st_ino == int(os.environ["NET"])
+if not is_home:
+    with open("{signals}/pipe") as pipe:  # a template must not write, so a pipe shows that it is importing
+        pipe.read()
+    import wave
+
+def work(item):
+    time.sleep(0.1)
+    return None if is_home else (IMPORTER == os.getpid(), __file__)
+"""
+PACKAGE_CALLER = """
+import contextlib, os
+os.environ["NET"] = str(os.stat("/proc/self/ns/net").st_ino)
+import meshwit, slow
+
+def run_map():
+    with meshwit.Executor(local=["{signals}"])._reuse_processes() as executor:
+        return next(filter(None, list(executor.map(slow.work, range(6), timeout={patience}))), None)
+
+def open_pipe():
+    assert not run_map()
+    with contextlib.suppress(OSError):
+        return os.open("{signals}/pipe", os.O_WRONLY | os.O_NONBLOCK)
+
+pipe = next(filter(None, (open_pipe() for _ in range(200))))
+assert not any(run_map() for _ in range(4))
+os.close(pipe)  # any further import would wait for ever
+print(*next(filter(None, (run_map() for _ in range(100)))))
+"""
 STALLING_RUN = """
 if [ $(readlink /proc/self/ns/net) != "$NET" ]; then
     : > $S/away$1; cksum < big && : > $S/ended
@@ -208,6 +242,26 @@ def test_a_warm_up_ends_with_its_program(both, desk):
     (signals / "seen").touch()
     both.finish(process)
     wait_for(lambda: not psutil.pid_exists(pid), "the end of the process", *desk.devices)
+
+
+@pytest.mark.parametrize("variables", [{}, COPIES], ids=["template", "built-environment"])
+def test_the_import_of_an_installed_package_outlasts_many_maps(variables):
+    def prepare(desk):
+        (index := desk.base / "index").mkdir()
+        for device in desk.devices:
+            desk.configure(device, is_bare=False)
+            device.variables |= {"UV_DEFAULT_INDEX": index.as_uri(), "UV_PYTHON_DOWNLOADS": "never"}
+
+    with desk_of(2, "--slots", "1", prepare=prepare, variables=variables) as desk:
+        shell, signals = desk.shell("work"), make_signals(desk)
+        os.mkfifo(signals / "pipe")
+        (signals / "pipe").chmod(0o666)
+        make_environment(desk, shell, {})
+        install(shell.folder / PACKAGES, "slow", "1.0", code=PACKAGE.format(signals=signals))
+        (shell.folder / "main.py").write_text(PACKAGE_CALLER.format(signals=signals, patience=PATIENCE_S))
+        desk.give()
+        has_imported_itself, file = shell(f"{ACTIVATE}; python main.py").stdout.split()
+        assert (has_imported_itself == "True") == ("/environments/" in file) == bool(variables)
 
 
 def test_one_idle_slot_recalls_one_of_two_stalled_runs():
