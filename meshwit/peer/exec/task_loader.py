@@ -360,7 +360,7 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
         setup: `controllers` to load, the packed `task`, the `captured` values; optionally `roots`, folders that
             replace those of the process for this step, with `functions`, `pickles` and `own` as for a `Context`;
             `calling`, the fields of the `CallerContext` that this process works for; `cores` of each task;
-            `loads_calls`, if it uses only `LOADING_ACTIVITIES`;
+            `loads_calls`, if it uses only `step_admission.LOADING_ACTIVITIES`;
             `surroundings`, the fields of those of the command that started a script. A borrower's step has
             `task` and `captured` in `borrowed`, and lists the only `activities` that it may call.
     """

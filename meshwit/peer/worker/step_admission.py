@@ -22,7 +22,6 @@ from meshwit.peer.protocol.package_versions import describe_mismatch
 from meshwit.peer.protocol.tasks import OpenStep
 from meshwit.plugins.registry import Registry
 from meshwit.pycall.caller_context import CallerContext
-from meshwit.pycall.pickling.call_loading import LOADING_ACTIVITIES
 from meshwit.requirements.allowed_functions import PICKLE, RUNS_CODE
 
 ENVIRONMENTS_MAX: Final = 1000
@@ -30,6 +29,8 @@ ENVIRONMENTS_MAX: Final = 1000
 OUTLINE_BYTES_MAX: Final = 1 << 20
 """Limits the size of a borrower's task without its captured values, because the peer reads it on its event loop."""
 NO_PROGRAMS: Final = "this device does not run the programs of other people who use a dashboard link"
+LOADING_ACTIVITIES: Final = frozenset({"Python.Call", "Python.CallPickled", "Python.CallStored"})
+"""These only load modules and values until they call `CallLoading.end`."""
 
 
 class _SentStep(msgspec.Struct):

@@ -3,10 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
-
-LOADING_ACTIVITIES: Final = frozenset({"Python.Call", "Python.CallPickled", "Python.CallStored"})
-"""These only load modules and values until they call `CallLoading.end`."""
 
 
 class CallWithdrawn(BaseException):
