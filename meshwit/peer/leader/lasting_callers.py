@@ -2,7 +2,7 @@
 
 A program makes many streams, which may all be shorter than another device needs to import its modules. So that device
 goes on importing between them, and may read the caller's files in the name of an ended step. It is told when that ends.
-The worker's side is `worker.warm_ups`.
+The worker's side is `worker.lasting_steps`.
 """
 
 from __future__ import annotations

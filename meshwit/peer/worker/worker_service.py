@@ -52,13 +52,13 @@ from meshwit.peer.protocol.tasks import (
 from meshwit.peer.worker import effects as do
 from meshwit.peer.worker.file_view_fallback import StepViews
 from meshwit.peer.worker.hosted_step import HostedStep
+from meshwit.peer.worker.lasting_steps import LastingSteps
 from meshwit.peer.worker.output_streaming import EarlyOutputs
 from meshwit.peer.worker.step_admission import LeaderStanding, StepAdmission, StepRefusedError, TaskSetup
 from meshwit.peer.worker.step_environments import StepEnvironments
 from meshwit.peer.worker.step_templates import StepTemplates
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.usage_meter import UsageMeter
-from meshwit.peer.worker.warm_ups import WarmUps
 from meshwit.plugins.programs.versions import RunCommand, run_unconfined, unmet_programs
 from meshwit.plugins.registry import Registry
 from meshwit.requirements.resources import NO_SUPPLY, ResourceSupply
@@ -137,7 +137,7 @@ class WorkerService:
         self._is_own = is_own
         self.host.slot_grants.resources.supply = supply
         self.pools = PoolSet(pool)
-        self.warm_ups = WarmUps(self.host, self.pools)
+        self.lasting_steps = LastingSteps(self.host, self.pools)
         self.environments = StepEnvironments(self._spawn, self._announce, self._refuse)
         self._views = StepViews(lambda *refusal: self._loop.call_soon(self._refuse, *refusal), self._notify_caller)
         self._pool_options = pool_options or {}
@@ -206,7 +206,7 @@ class WorkerService:
             case CancelItems():
                 self._perform(self.host.cancel_items(leader, message))
             case CloseStep() if message.ended_tenant:
-                self.warm_ups.end(leader, message.ended_tenant)
+                self.lasting_steps.end(leader, message.ended_tenant)
             case CloseStep():
                 self._perform(self.host.close(leader, message, now))
             case ResultsDurable():
@@ -218,13 +218,13 @@ class WorkerService:
     def leader_left(self, leader: PeerId) -> None:
         """Handle a lost leader."""
         self._perform(self.host.leader_left(leader, self._loop.time()))
-        self.warm_ups.end(leader)
+        self.lasting_steps.end(leader)
         self.feed()
 
     def disown(self, leader: PeerId) -> None:
         """Stop running code from a leader that no longer has the same owner."""
         self._perform(self.host.disown(leader, DISOWNED, self._loop.time()))
-        self.warm_ups.end(leader)
+        self.lasting_steps.end(leader)
         self.feed()
 
     def apply_policy(self) -> None:
@@ -490,7 +490,7 @@ class WorkerService:
                 once=opened.once,
                 tenant=tenant,
                 tasks_max=setup.tasks_max,
-                warms_up=self.warm_ups.open(effect.number, is_own=standing.same_person),
+                warms_up=self.lasting_steps.open(effect.number, is_own=standing.same_person),
                 on_death=partial(self._process_died, effect.number),
             )
 
@@ -604,7 +604,7 @@ class WorkerService:
         self._perform(self.host.refuse(number, reason, self._loop.time()))
 
     def _end_step(self, number: int, *, cancel: bool, is_complete: bool) -> None:
-        self.warm_ups.close(number)
+        self.lasting_steps.close(number)
         self._activities.pop(number, None)
         self._sandboxed.discard(number)
         self.environments.close(number)

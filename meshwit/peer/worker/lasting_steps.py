@@ -29,7 +29,7 @@ class _Caller(NamedTuple):
     has_view: bool
 
 
-class WarmUps:
+class LastingSteps:
     """Follows the steps of one worker service, by their numbers in the pool."""
 
     def __init__(self, host: TaskHost, pools: PoolSet) -> None:
