@@ -29,6 +29,8 @@ ENVIRONMENTS_MAX: Final = 1000
 OUTLINE_BYTES_MAX: Final = 1 << 20
 """Limits the size of a borrower's task without its captured values, because the peer reads it on its event loop."""
 NO_PROGRAMS: Final = "this device does not run the programs of other people who use a dashboard link"
+LOADING_ACTIVITIES: Final = frozenset({"Python.Call", "Python.CallPickled", "Python.CallStored"})
+"""These only load modules and values until they call `CallLoading.end`."""
 
 
 class _SentStep(msgspec.Struct):
@@ -189,6 +191,7 @@ class StepAdmission:
         if calling is not None:
             calling = calling if fields["pickles"] else calling.by_name_only()
             is_local = own and not calling.is_away
+            fields["loads_calls"] = LOADING_ACTIVITIES.issuperset(each.name for each in called)
             fields["calling"] = _describe_calling(
                 calling if is_local else calling.for_other_devices(same_person=Permission.SHARE_ENVIRONMENT in granted)
             )

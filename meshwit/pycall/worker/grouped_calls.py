@@ -12,10 +12,12 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
+from meshwit.blob import Blob
 from meshwit.files.output_capture import Capture
 from meshwit.model.joined_output import split_streams
 from meshwit.moved_modules import use_released_name
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
+from meshwit.pycall.pickling.call_loading import CallLoading
 from meshwit.pycall.pickling.call_pickles import function_of, loaded, pickled_reason, pickled_result
 from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.pickling.fresh_callables import fresh
@@ -61,7 +63,14 @@ class GroupOutcome(NamedTuple):
         return [self.seconds, *(loaded(*each) if type(each) is tuple else each for each in self.values)]
 
 
-def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[Any], first: int) -> GroupOutcome:
+class SeparateCode:
+    """Stands for the `code` of a group, if that is a blob beside its pickle.
+
+    An earlier release would pass the whole group to that function. It lacks this class, so the task fails there.
+    """
+
+
+def call_all(function: Callable[..., Any], code: bytes | Blob | None, calls: Iterable[Any], first: int) -> GroupOutcome:
     """Run calls until one fails or time runs out.
 
     Args:
@@ -71,6 +80,7 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
         first: the first call's `map` index, used to label output.
     """
     function = fresh(function) if code is None else function_of(code)
+    CallLoading.end()
     function = _announcing(function, calls) if ForeignFiles.current else function
     values: list[Any] = []
     printed = ["", ""]
@@ -131,4 +141,5 @@ def _kept(head: bytes, buffers: list[memoryview]) -> tuple[Any, ...]:
     return head, [pickle.PickleBuffer(bytes(each)) for each in buffers]
 
 
+CallLoading.group_runner = call_all
 use_released_name(__name__)
