@@ -17,7 +17,7 @@ LINKS: Final = ((6e6, 0.004), (30e6, 0.002), (110e6, 0.0003), (1.1e9, 0.0001))
 """The bytes per second and the latency of weak Wi-Fi, good Wi-Fi, 1 Gbit/s and 10 Gbit/s."""
 SCORE_ERROR: Final = 0.2
 """The standard deviation of the logarithm of a device's score over its speed at the job."""
-ITEMS_MAX: Final = 2000
+ITEMS_MAX: Final = 4000
 ALONE_S_MIN: Final = 5.0
 
 
@@ -43,9 +43,13 @@ def draw_mesh(rng: random.Random) -> dict[str, Device]:
 
 
 def draw_job(rng: random.Random, devices: Mapping[str, Device]) -> Job:
-    """Return a job that takes the caller's device at least `ALONE_S_MIN`, with inputs of 1 kB to 100 MB each."""
+    """Return a job of a quarter to 100 items for each slot of the mesh, with inputs of 1 kB to 100 MB each.
+
+    It takes the caller's device at least `ALONE_S_MIN`.
+    """
     home, kind = devices[HOME], rng.choice(list(Kind))
-    count = min(ITEMS_MAX, round(_draw_by_log(rng, home.slots, 30 * sum(each.slots for each in devices.values()))))
+    slots = sum(each.slots for each in devices.values())
+    count = min(ITEMS_MAX, max(home.slots, round(slots * _draw_by_log(rng, 0.25, 100))))
     task_s = _draw_by_log(rng, max(0.05, ALONE_S_MIN * home.slots / count), 300.0)
     sigma = rng.choice((0.05, 0.2, 0.5))
     # No program gets through more than this in a second.
@@ -111,6 +115,8 @@ def place_job(run: Run) -> None:
     run.expect(mesh_s >= bound_s, f"the job took {mesh_s} s, which is below the bound of {bound_s} s")
     run.sample("over the caller alone", mesh_s / alone_s)
     run.sample("over the bound", mesh_s / bound_s)
+    if len(job.works) < 2 * sum(each.slots for each in devices.values()):
+        run.sample("over the bound, with less than two items a slot", mesh_s / bound_s)
     run.sample("the caller alone over the bound", alone_s / bound_s)
 
 
@@ -124,6 +130,7 @@ PLACEMENT: Final = Scenario(
         Figure("over the caller alone", "max", "x", 1.25),
         Figure("over the bound", "median", "x", 1.25),
         Figure("over the bound", "p95", "x"),
+        Figure("over the bound, with less than two items a slot", "median", "x"),
         Figure("the caller alone over the bound", "median", "x"),
     ),
     seeds=200,

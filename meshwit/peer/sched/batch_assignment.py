@@ -55,7 +55,9 @@ class BatchAssignment:
             effects.append(given)
         stuck = self._near is not None and not self._assignments.batches
         has_cause = not forecast.pending.count or self._stragglers.pairs or now >= self.next_look
-        due = now >= self._looked_at + forecast.pass_s and (has_cause or placement.has_room(holder, now))
+        due = now >= self._looked_at + forecast.pass_s and (
+            has_cause or holder.idle_slots or placement.has_room(holder, now)
+        )
         return effects, bool(due or stuck)
 
     def assign_to_all(self, mean_work: float, now: float) -> list[Effect]:

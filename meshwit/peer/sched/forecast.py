@@ -28,8 +28,6 @@ So an idle slot waits for a starting peer for at most a tenth of a task.
 """
 CAUTION: Final = 0.7
 """The standard errors by which other peers count as slower. If higher, an equally fast peer gets no second round."""
-LONG_ITEM_SIGMAS: Final = 1.5
-"""A peer that is slower than `home` must end even an item in time that is this many standard deviations long."""
 BACKLOG_S: Final = 0.25
 """The inputs that may wait for one link, in its seconds. If lower, it pauses between the leader's decisions."""
 _SENT_TOGETHER_MIN: Final = 2
@@ -157,13 +155,8 @@ class Forecast:
 
     def task_s(self, holder: Holder, work: float) -> float:
         """Seconds that further work would take on a peer, on the late side."""
-        pace_s = self.work_pace_s(holder)
-        if self.home is None or holder is self.home:
-            return work * pace_s
-        # A long item would take long anywhere, so only the difference is a risk.
-        excess = 0.0 if self.pending.estimated else self.rates.excess_of(LONG_ITEM_SIGMAS) * self._item_work
-        risk_s = excess * max(0.0, pace_s - self.work_pace_s(self.home))
-        return work * pace_s * math.exp(CAUTION * self.rates.error_of(holder.rate)) + risk_s
+        caution = 0.0 if self.home in (None, holder) else CAUTION * self.rates.error_of(holder.rate)
+        return work * self.work_pace_s(holder) * math.exp(caution)
 
     # --- slots and links ----------------------------------------------------------------------------------------
 

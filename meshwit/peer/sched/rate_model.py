@@ -214,14 +214,6 @@ class RateModel:
         """Expected seconds per unit of work on one slot of the peer."""
         return rate.median_s * self.mean_factor
 
-    def excess_of(self, deviations: float) -> float:
-        """Return by what share of the mean a task is longer that lies this many standard deviations above the median.
-
-        It is 0 until tasks have been seen to differ.
-        """
-        sigma = math.sqrt(self._whole_squares / (self._whole_freedom + _VARIANCE_PRIOR_WEIGHT))
-        return max(0.0, math.exp(deviations * sigma - sigma**2 / 2) - 1)
-
     def seen(self, rate: PeerRate) -> ObservedPace | None:
         """A peer's speed over all its tasks; None if it has finished none.
 

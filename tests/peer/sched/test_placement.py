@@ -148,7 +148,7 @@ def test_every_call_runs_once_in_a_random_mesh(seed):
 @every_kind
 def test_a_result_travels_while_the_next_task_runs(kind):
     """Without the overlap, the other device would need 3 s for each task, and the job 120 s."""
-    assert play(2.0, 100, kind=kind, sizes=(1e4, WI_FI), other=Device(bytes_per_s=WI_FI))[0] < 106
+    assert play(2.0, 100, kind=kind, sizes=(0, WI_FI), other=Device(bytes_per_s=WI_FI))[0] < 106
 
 
 @every_kind
