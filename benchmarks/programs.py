@@ -19,7 +19,7 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks.ratio import Verdict, at_least, at_most, main, measure, measure_latencies, report, row_of
-from tests.accounts import COPIES, NO_RECALL
+from tests.accounts import COPIES
 from tests.mesh.devices import ROOT
 from tests.programs.hosts import Shell, own_devices
 from tests.released.releases import FOLDER, Release, environment
@@ -43,13 +43,13 @@ def emulated_hosts(speeds, seconds, *, has_views=False):
 
     with (
         tempfile.TemporaryDirectory() as name,
-        own_devices(len(speeds), Path(name), "--slots", "1", prepare=set_speeds, variables=COPIES | NO_RECALL) as made,
+        own_devices(len(speeds), Path(name), "--slots", "1", prepare=set_speeds, variables=COPIES) as made,
     ):
         yield made, Shell(Path(name, "work"), made[0])
 
 
 def short_runs(options: argparse.Namespace) -> list[Verdict]:
-    with tempfile.TemporaryDirectory() as name, own_devices(1, Path(name), variables=COPIES | NO_RECALL) as made:
+    with tempfile.TemporaryDirectory() as name, own_devices(1, Path(name), variables=COPIES) as made:
         shell = Shell(Path(name, "work"), made[0])
         tools = "parallel", "meshwit each", "meshwit each --here"
         contestants = {tool: partial(shell, f"seq 2000 | {tool} true") for tool in tools}
@@ -66,7 +66,7 @@ def one_run(options: argparse.Namespace) -> list[Verdict]:
 
     with (
         tempfile.TemporaryDirectory() as name,
-        own_devices(1, Path(name), prepare=use_views, variables=COPIES | NO_RECALL) as made,
+        own_devices(1, Path(name), prepare=use_views, variables=COPIES) as made,
     ):
         alone, with_peer = Shell(Path(name, "work"), variables=COPIES), Shell(Path(name, "work"), made[0])
         line = "MESHWIT_FILE_VIEW=on meshwit each true ::: 1"
@@ -143,7 +143,7 @@ def ffmpeg_example(options: argparse.Namespace) -> list[Verdict]:
 
             (folder / name).mkdir()
             made = stack.enter_context(
-                own_devices(3, folder / name, "--slots", "1", prepare=use_code, variables=COPIES | NO_RECALL)
+                own_devices(3, folder / name, "--slots", "1", prepare=use_code, variables=COPIES)
             )
             shell = Shell(folder / name / "work", made[0])
             for number in range(CLIPS):
