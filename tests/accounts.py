@@ -27,7 +27,7 @@ SECOND_GROUP = 100
 COPIES = {"MESHWIT_FILE_VIEW": "off"}
 """The override for tests of copies, which all systems but Linux use."""
 NO_RECALL = {"MESHWIT_FILE_VIEW_RECALL": "off"}
-"""The override for tests that assert where a run ends up, which otherwise depends on the load of this machine."""
+"""Turns placement off. Few modules may do so; the others use a requirement or `tests.gates`."""
 
 with_copies = pytest.mark.parametrize("overrides", [COPIES], ids=["copies"])
 with_view_and_copies = pytest.mark.parametrize("overrides", [{}, COPIES], ids=["view", "copies"])

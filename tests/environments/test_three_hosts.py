@@ -15,7 +15,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.accounts import COPIES, NO_RECALL
+from tests.accounts import COPIES
 from tests.environments.packages import FOREIGN, install, install_from_folder, layered_python, publish
 from tests.mesh.devices import label_devices, wait_for
 from tests.netlab import require_netlab
@@ -53,7 +53,7 @@ def lab(tmp_path_factory):
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=700m", "none", lab.disk], check=True)
 
     try:
-        with own_devices(3, folder, "--slots", "2", prepare=prepare, variables=COPIES | NO_RECALL) as lab.devices:
+        with own_devices(3, folder, "--slots", "2", prepare=prepare, variables=COPIES) as lab.devices:
             lab.shell = Shell(folder / "work", lab.devices[0])
             yield lab
     finally:
@@ -89,8 +89,6 @@ def measure(n):
     time.sleep(0.2)
     return place(), sys.version_info[:2], model.scale(int(open("data/x.txt").read()) + n)
 
-# Placement by speed alone kills a first call whenever its duplicate wins, so a device that starts slowly never helps.
-del os.environ["MESHWIT_FILE_VIEW_RECALL"]
 seen, count, deadline = set(), 24, time.monotonic() + 200
 while len(seen) < 3 and time.monotonic() < deadline:
     places, pythons, values = zip(*meshwit.map(measure, range(count)))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.file_view.user_hosts import desk_of
+from tests.gates import serve_gates
 
 
 @pytest.fixture(scope="module")
@@ -18,3 +19,9 @@ def shell(desk, request, overrides):
     made = desk.shell(f"job{id(request)}")
     made.variables |= overrides
     return made
+
+
+@pytest.fixture
+def gates(desk):
+    with serve_gates(desk.devices) as made:
+        yield made

@@ -7,7 +7,8 @@ import re
 
 import pytest
 
-from tests.accounts import NO_RECALL, with_view_and_copies
+from tests.accounts import with_view_and_copies
+from tests.gates import GATED
 
 pytestmark = pytest.mark.long
 AWAY = "--requires 'not home'"
@@ -23,16 +24,12 @@ time.sleep(1)
 """
 
 
-@pytest.fixture
-def overrides():
-    return NO_RECALL
-
-
 @pytest.mark.main_path
 @pytest.mark.parametrize("folder", [".tool", "~/.cache/tool", "~/.npm/_logs"])
-def test_uncontested_state_is_kept_and_nothing_is_repeated(shell, folder):
+def test_uncontested_state_is_kept_and_nothing_is_repeated(shell, gates, folder):
     (shell.folder / "tool.py").write_text(COUNT % folder)
-    done = shell(f"each python tool.py ::: 1 2 3 4; each python tool.py ::: 5 6; ls {folder}")
+    gate = gates.add(shell, "d1", "d1")
+    done = shell(f"each 'python tool.py {{}}; {gate}' ::: 1 2 3 4; each {AWAY} python tool.py ::: 5 6; ls {folder}")
     assert done.stdout.split() == ["CACHEDIR.TAG", "count", *(f"entry{n}" for n in range(1, 7))]
     assert "repeated" not in done.stderr and "replaced" not in done.stderr
 
@@ -97,35 +94,35 @@ def test_calls_with_onnxruntime_run_on_another_device(shell):
     ],
     ids=["database", "open file"],
 )
-def test_a_discarded_call_is_reported(shell, step):
+def test_a_discarded_call_is_reported(shell, gates, step):
     (shell.folder / "main.py").write_text(f"""
 import meshwit, sqlite3, time
+{GATED}
 kept = []
 def trial(_):
     time.sleep(1)
     {step}
 trial(0)
 kept.clear()
-executor = meshwit.Executor()
-executor.options(requires="not home").submit(int).result()
-list(executor.map(trial, range(12)))
+list(meshwit.Executor().map(gated(trial), range(12)))
 """)
     assert re.search("a call was discarded .*trials", shell("python main.py").stderr)
 
 
-def test_a_mkdir_that_tests_each_folder_first_causes_no_repeat(shell):
+def test_a_mkdir_that_tests_each_folder_first_causes_no_repeat(shell, gates):
     """The program stands in for that of uutils."""
     source = """#include <sys/stat.h>
         int main(int n, char **a) { struct stat s; return stat(a[2], &s) && mkdir(a[2], 0777); }"""
     shell(f"mkdir bin; echo '{source}' | gcc -xc -o bin/mkdir -")
-    assert "repeated" not in shell("each 'bin/mkdir -p out; sleep 1; touch out/{}' ::: 1 2 3 4").stderr
-    line = "each 'sleep 1; : {}; [ -d new ] || echo first; sleep 1; bin/mkdir -p new' ::: 1 2 3"
+    gate = gates.add(shell, "d1", "d1")
+    assert "repeated" not in shell(f"each 'bin/mkdir -p out; sleep 1; touch out/{{}}; {gate}' ::: 1 2 3 4").stderr
+    line = f"each 'sleep 1; : {{}}; [ -d new ] || echo first; sleep 1; bin/mkdir -p new; {gates.add(shell)}' ::: 1 2 3"
     assert shell(line).stdout == "first\n"
 
 
-def test_conflicts_are_explained_with_their_file_and_a_remedy(shell):
-    line = "echo 0 > total; each --title sums 'n=$(cat total); sleep 1; echo $((n + {})) > total' ::: 10 20 30"
-    messages = shell(line).stderr
+def test_conflicts_are_explained_with_their_file_and_a_remedy(shell, gates):
+    add = f"n=$(cat total); sleep 1; echo $((n + {{}})) > total; {gates.add(shell)}"
+    messages = shell(f"echo 0 > total; each --title sums '{add}' ::: 10 20 30").stderr
     assert "had to be repeated: total" in messages and "-j1" in messages
     (line,) = (line for line in shell("meshwit explain sums").stdout.splitlines() if "repeated" in line)
     assert re.match(r"items? \d \(\d0\).* used total, which changed meanwhile", line)

@@ -5,11 +5,12 @@ from __future__ import annotations
 import pytest
 
 from tests.file_view.user_hosts import desk_of
+from tests.gates import serve_gates
 
 
 @pytest.fixture(scope="module")
 def desk():
-    with desk_of(2) as made:
+    with desk_of(2, "--slots", "2") as made:
         yield made
 
 
@@ -24,3 +25,9 @@ def both(desk, request, overrides):
     shell = desk.shell(f"job{id(request)}")
     shell.variables |= overrides
     return shell
+
+
+@pytest.fixture
+def gates(desk):
+    with serve_gates(desk.devices) as made:
+        yield made

@@ -8,8 +8,8 @@ import shutil
 
 import pytest
 
-from tests.accounts import NO_RECALL
 from tests.file_view.user_hosts import desk_of
+from tests.gates import serve_gates
 from tests.mesh.devices import wait_for
 from tests.programs.hosts import adopt
 
@@ -56,9 +56,8 @@ def test_a_call_has_the_files_and_python_of_its_caller(away, desk):
 
 @long
 @pytest.mark.main_path
-def test_a_script_runs_the_callers_programs_on_both_devices(both, desk):
-    both.variables |= NO_RECALL
-    call = 'Program.Run("sleep 0.3; mine {} > ~/from{}", i)'
+def test_a_script_runs_the_callers_programs_on_both_devices(both, desk, gates):
+    call = f'Program.Run("mine {{}} > ~/from{{}}; {gates.add(both)}", i)'
     script = f"Job:Main() {{ MapCollection:rows = Grid.ForEach(i in Int.Range(1, 13)) => {call}; Return(rows); }}"
     write(both, desk, job_wit=script, mine="#!/bin/sh\necho $1 $COLOUR")
     done = both("chmod +x mine; PATH=$PWD:$PATH COLOUR=blue meshwit run job.wit --json")
@@ -161,12 +160,11 @@ print("rank", rank, "agrees")
 
 
 @long
-def test_explain_lists_reads_writes_and_repeats(both):
-    both.variables |= NO_RECALL
-    done = both("echo 0 > n; each 'x=$(cat n); sleep 0.5; echo $((x + 1)) > n; echo > {}' ::: a b c d; cat n")
+def test_explain_lists_reads_writes_and_repeats(away):
+    done = away("echo 0 > n; each 'x=$(cat n); sleep 0.5; echo $((x + 1)) > n; echo > {}' ::: a b c d; cat n")
     job = re.search(r"meshwit explain (\w+)", done.stderr)[1]
-    number = re.search(r"items? (\d) .* repeated, because \w+ used n,", both(f"meshwit explain {job}").stdout)[1]
-    lines = json.loads(both(f"meshwit explain {job[:6]} {number} --json").stdout)["lines"]
+    number = re.search(r"items? (\d) .* repeated, because \w+ used n,", away(f"meshwit explain {job}").stdout)[1]
+    lines = json.loads(away(f"meshwit explain {job[:6]} {number} --json").stdout)["lines"]
     assert done.stdout == "4\n" and {"  read n", "  wrote n", f"  wrote {'abcd'[int(number) - 1]}"} <= set(lines)
     assert "discarded, because it used n, which changed meanwhile" in lines[0] and "counted" in " ".join(lines)
 
@@ -174,22 +172,18 @@ def test_explain_lists_reads_writes_and_repeats(both):
 @long
 @pytest.mark.main_path
 def test_a_device_without_fuse_uses_copies_and_says_why():
-    with desk_of(
-        3,
-        "--slots",
-        "1",
-        variables=NO_RECALL,
-        prepare=lambda desk: desk.configure(desk.devices[2], is_bare=False, has_fuse=False),
-    ) as desk:
+    def prepare(desk):
+        desk.configure(desk.devices[2], is_bare=False, has_fuse=False)
+
+    with desk_of(3, "--slots", "1", prepare=prepare) as desk, serve_gates(desk.devices) as gates:
         shell, reason = desk.shell("work"), "/dev/fuse is missing or not accessible"
-        done = shell(
-            "for n in $(seq 12); do seq 99999 > $n; done; each 'sleep 0.4; cksum < {} > {}.sum' ::: *; cat *.sum"
-        )
+        shell("for n in $(seq 12); do seq 99999 > $n; done")
+        done = shell(f"each 'cksum < {{}} > {{}}.sum; {gates.add(shell, 'd1', 'd2')}' ::: *; cat *.sum")
         assert done.stdout == shell("seq 99999 | cksum").stdout * 12
         assert "used a file view: d0, d1" in done.stderr and f"used copies: d2 ({reason})" in done.stderr
         for line in (
-            "each 'sleep 1; cat {} > /dev/null' ::: $PWD/?",
-            "each --requires file_view sleep ::: 1 1 1 1 1 1 1 1",
+            f"each 'sleep 1; cat {{}} > /dev/null; {gates.add(shell)}' ::: $PWD/?",
+            f"each --requires file_view {gates.add(shell)} sleep ::: 1 1 1 1 1 1 1 1",
         ):
             assert "on d1" in (summary := shell(line).stderr.splitlines()[-1]) and "on d2" not in summary
         assert f"copies of your folder: d2 ({reason})" in shell("meshwit peers").stderr

@@ -1,4 +1,4 @@
-"""Programs, typed as on one machine: a device that has only meshwit does its share, and the results are the same."""
+"""Programs, typed as on one machine: they run on a device that has only meshwit, and the results are the same."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from importlib.util import find_spec
 
 import pytest
 
-from tests.accounts import NO_RECALL
 from tests.file_view.user_hosts import desk_of
+from tests.gates import GATED
 
 pytestmark = pytest.mark.long
 MODEL = "sentence-transformers/all-MiniLM-L6-v2"
@@ -24,7 +24,7 @@ def needs(*names):
 
 @pytest.fixture(scope="module")
 def desk():
-    with desk_of(2, "--slots", "1", variables=NO_RECALL) as made:
+    with desk_of(2, "--slots", "1") as made:
         yield made
 
 
@@ -32,20 +32,17 @@ def compare_runs(shell, command, inputs, before=":"):
     """Run a command with meshwit and in a plain loop. Its outputs are in `out`."""
     loop = f"for input in {inputs}; do {command.replace('{}', '$input').replace('{/}', '${input##*/}')}; done"
     shell(f"{before}; mkdir out; {loop}; mv out expected; mkdir out")
-    summary = shell(f"{before}; each '{command}' ::: {inputs}").stderr
+    summary = shell(f"{before}; each --requires 'not home' '{command}' ::: {inputs}").stderr
     shell("diff -r expected out")
-    runs = {name: int(count) for count, name in re.findall(r"(\d+) on (d\d)", summary)}
-    print(runs)
-    assert runs.get("d1", 0) >= sum(runs.values()) / 3, summary
+    assert re.findall(r"\d+ on (d\d)", summary) == ["d1"], summary
 
 
-def compare_calls(shell, program):
-    """Run a program that prints whether its results are right, and where each call ran."""
+def compare_calls(shell, program, expected_places=("True",)):
+    """Run a program that prints whether its results are right, and `PLACE` for each call."""
     (shell.folder / "main.py").write_text(program)
     done = shell("python main.py")
     is_right, *places = done.stdout.split()
-    print(f"{places.count('True')} of {len(places)} calls on the other device")
-    assert is_right == "True" and places.count("True") >= len(places) / 3, done.stderr
+    assert is_right == "True" and set(places) == set(expected_places), done.stderr
 
 
 @needs("ffmpeg")
@@ -113,7 +110,7 @@ def embed(number):
         states = model(**tokenizer([f"sentence {{number}} of many " * 20] * 32, return_tensors="pt")).last_hidden_state
     return states[0, 0, :4].tolist(), {PLACE}
 
-with meshwit.Executor() as executor:
+with meshwit.Executor(requires="not home") as executor:
     results = list(executor.map(embed, range(240)))
 torch.set_num_threads(1)
 print(all(results[number][0] == embed(number)[0] for number in range(0, 240, 10)), *(place for _, place in results))
@@ -136,21 +133,21 @@ def summarize(path):
         return float(data.t.rolling(day=30).construct("window").median("window").mean()), {PLACE}
 
 paths = sorted(folder.glob("*.nc"))
-results = list(meshwit.Executor().map(summarize, paths))
+results = list(meshwit.Executor(requires="not home").map(summarize, paths))
 print([value for value, _ in results] == [summarize(path)[0] for path in paths], *(place for _, place in results))
 """,
     )
 
 
 @needs("dask", "pandas", "pyarrow")
-def test_a_dask_merge(both):
+def test_a_dask_merge(both, gates):
     compare_calls(
         both,
         f"""
-import os, time, dask.dataframe, meshwit, pandas
-
+import os, dask.dataframe, meshwit, pandas
+{GATED}
+@gated
 def mark(part):
-    time.sleep(1.5)  # the job must outlast the first import of pandas and Dask in a view
     return part.assign(away={PLACE})
 
 table = pandas.DataFrame({{"id": range(8000), "value": range(8000)}})
@@ -158,4 +155,5 @@ parts = dask.dataframe.from_pandas(table, npartitions=64).map_partitions(mark, m
 merged = parts.merge(parts, on="id").compute(scheduler=meshwit.Executor()).sort_values("id", ignore_index=True)
 print(merged[["id", "value_x", "value_y"]].equals(table.merge(table, on="id")), *merged.away_x[::125])
 """,
+        expected_places=("True", "False"),
     )

@@ -32,7 +32,6 @@ from meshwit.workspace.file_view.queries import (
     ViewFaultError,
 )
 from meshwit.workspace.observations import TaskObservations
-from tests.accounts import NO_RECALL
 from tests.mesh.attack_harness import founded, joined, loopback, run, until  # noqa: F401
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="views need Linux")
@@ -79,11 +78,10 @@ def test_attack_private_files_are_not_served(tmp_path):
 
 
 @pytest.mark.long
-def test_a_run_that_needs_a_private_file_runs_at_home(both, desk):
-    both.variables |= NO_RECALL
+def test_a_run_that_needs_a_private_file_runs_at_home(both, desk, gates):
     both("mkdir -p ~/.ssh; echo very-secret > ~/.ssh/id; echo hidden > ignored; echo ignored > .meshwitignore")
     for path in ("~/.ssh/id", "ignored", "$(find ~/.config/meshwit -name '*key*' -type f | head -1)"):
-        done = both(f'p={path}; each "sleep 0.3; cat $p 2>/dev/null | cksum; : {{}}" ::: $(seq 8)')
+        done = both(f'p={path}; each "{gates.add(both)} cat $p 2>/dev/null | cksum; : {{}}" ::: $(seq 8)')
         assert done.stdout == both(f"cksum < {path}").stdout * 8 and "needed a private file" in done.stderr
     assert not [
         file for file in desk.devices[1].folder.rglob("*") if file.is_file() and b"very-secret" in file.read_bytes()

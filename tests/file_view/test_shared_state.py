@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from tests.accounts import NO_RECALL
 from tests.file_view.user_hosts import desk_of
+from tests.gates import GATED
 from tests.mesh.devices import wait_for
 
 pytestmark = pytest.mark.long
@@ -22,23 +22,17 @@ LOCKS = {
 }
 
 
-@pytest.fixture
-def overrides():
-    """These tests assert why runs are repeated, and a recall would come first on a busy machine."""
-    return NO_RECALL
-
-
 @pytest.fixture(scope="module")
 def desk():
     def separate_memory(made):
         made.configure(made.devices[1], disks={"/dev/shm": "2G"})
 
-    with desk_of(2, prepare=separate_memory) as made:
+    with desk_of(2, "--slots", "2", prepare=separate_memory) as made:
         yield made
 
 
 def run_python(shell, code):
-    (shell.folder / "main.py").write_text(f"import glob, meshwit, os, pathlib, shutil, time\n{code}")
+    (shell.folder / "main.py").write_text(f"import glob, meshwit, os, pathlib, shutil, time\n{GATED}\n{code}")
     return shell("python main.py")
 
 
@@ -54,11 +48,12 @@ def test_a_listing_for_imports_is_not(both, program):
     assert "repeated" not in both(f"touch a b; each --requires home python -B {program} ::: a b").stderr
 
 
-def test_runs_that_look_for_a_free_folder_get_one_each(both):
+def test_runs_that_look_for_a_free_folder_get_one_each(both, gates):
     choose = "n=1; while [ -e run$n ]; do n=$((n + 1)); done; mkdir -p run$n/logs"
-    done = both(f"each '{choose}; sleep 1; echo {{}} >> run$n/logs/all' ::: a b c; ls")
+    done = both(f"each '{choose}; sleep 1; echo {{}} >> run$n/logs/all; {gates.add(both)}' ::: a b c; ls")
     assert done.stdout.split() == ["run1", "run2", "run3"]
-    assert "repeated" not in both("each 'mkdir -p out/logs; sleep 1; touch out/logs/{}' ::: a b c").stderr
+    line = f"each 'mkdir -p out/logs; sleep 1; touch out/logs/{{}}; {gates.add(both)}' ::: a b c"
+    assert "repeated" not in both(line).stderr
 
 
 @pytest.mark.parametrize("make", ["os.makedirs(path, exist_ok=True)", "path.mkdir(parents=True, exist_ok=True)"])
@@ -83,9 +78,9 @@ list(meshwit.Executor(requires="not home").map(call, "abc"))
         "echo row >> d/e/n; sleep 1; wc -l < d/e/n >> d/e/n",
     ],
 )
-def test_runs_share_a_file_in_a_folder_that_each_has_created(both, step):
+def test_runs_share_a_file_in_a_folder_that_each_has_created(both, gates, step):
     expected = both(f"for k in 1 2 3; do mkdir -p d/e; {step}; done; cat d/e/*; rm -r d").stdout
-    assert both(f"each 'mkdir -p d/e; {step}; : {{}}' ::: 1 2 3; cat d/e/*").stdout == expected
+    assert both(f"each 'mkdir -p d/e; {step}; {gates.add(both)} true {{}}' ::: 1 2 3; cat d/e/*").stdout == expected
 
 
 @pytest.mark.parametrize("kind", LOCKS)
@@ -103,7 +98,7 @@ def test_two_jobs_count_under_one_lock(both):
     assert both(f"echo 0 > n; {jobs}; cat n").stdout == "80\n"
 
 
-def test_calls_count_under_a_folder_as_their_lock(both):
+def test_calls_count_under_a_folder_as_their_lock(both, gates):
     code = """
 def count(_):
     while True:
@@ -117,9 +112,7 @@ def count(_):
     os.rmdir("lock")
     time.sleep(0.05)
 (file := pathlib.Path("n")).write_text("0")
-executor = meshwit.Executor()
-executor.options(requires="not home").submit(int).result()
-list(executor.map(count, range(150)))
+list(meshwit.Executor().map(gated(count), range(150)))
 print(file.read_text())
 """
     assert run_python(both, code).stdout == "150\n"
@@ -157,15 +150,14 @@ def memory(both):
     ids=["read", "list", "move"],
 )
 @pytest.mark.parametrize("kind", ["runs", "calls"])
-def test_tasks_use_the_shared_memory_of_their_caller(both, memory, setup, step, kind):
+def test_tasks_use_the_shared_memory_of_their_caller(both, gates, memory, setup, step, kind):
     both(f"m={memory}; touch {{1..8}}; {setup}")
     code = f"m = {memory!r}\ndef call(name): time.sleep(0.5); return {step}\n"
     if kind == "runs":
         (both.folder / "s.py").write_text(f"import glob, shutil, sys, time\n{code}print(call(sys.argv[1]))")
-        done = both("each python s.py ::: {1..8}")
+        done = both(f"each {gates.add(both)} python s.py ::: {{1..8}}")
     else:
-        code += "executor = meshwit.Executor(); executor.options(requires='not home').submit(int).result()\n"
-        done = run_python(both, code + "print(*executor.map(call, '12345678'))")
+        done = run_python(both, code + "print(*meshwit.Executor().map(gated(call), '12345678'))")
     assert done.stdout.split() == ["True"] * 8
     assert both(f"ls -d ? {memory}? | wc -l").stdout == "8\n"
 
@@ -199,11 +191,13 @@ for name, mask in ("a", 0o077), ("b", 0o002):
 
 @pytest.mark.long
 @pytest.mark.parametrize("folder", ["out", "../made/deep"])
-def test_making_a_folder_again_in_a_later_job_causes_no_repeat(both, folder):
-    line = f"rm -rf {folder}; each 'mkdir -p {folder}; sleep 1; echo > {folder}/{{}}' ::: 1 2 3 4"
-    assert "repeated" not in both(f"{line}; {line}").stderr
-    line = f"rm -rf {folder}; each '[ -d {folder} ] || echo first; mkdir -p {folder}; sleep 1; : {{}}' ::: 1 2 3 4"
-    assert both(line).stdout == "first\n"
+def test_making_a_folder_again_in_a_later_job_causes_no_repeat(both, gates, folder):
+    def run(command):
+        return both(f"rm -rf {folder}; each '{command}; {gates.add(both, 'd1', 'd1')}' ::: 1 2 3 4")
+
+    for _ in range(2):
+        assert "repeated" not in run(f"mkdir -p {folder}; sleep 1; echo > {folder}/{{}}").stderr
+    assert run(f"[ -d {folder} ] || echo first; mkdir -p {folder}; sleep 1; : {{}}").stdout == "first\n"
 
 
 @pytest.mark.long

@@ -68,14 +68,10 @@ def desk():
 
 
 @pytest.mark.parametrize("options", ["", "use-vc"], ids=["udp", "tcp"])
-def test_a_name_lookup_counts_on_another_device(both, desk, options):
-    """The caller's device must take part, or any port that both have is allowed. Its runs wait for the other device."""
-    (shared := desk.base / f"shared{options}").mkdir()
-    shared.chmod(0o777)
-    meet = f"grep -q 61002 /proc/self/uid_map && touch {shared}/met; until [ -e {shared}/met ]; do sleep 1; done"
-    write_files(both.folder, {"resolve": f"{meet}; RES_OPTIONS={options} getent ahosts data.test"})
-    done = both(f"MESHWIT_FILE_VIEW_RECALL=off each --local {shared} sh resolve ::: {{1..8}}")
-    assert done.stdout == both("getent ahosts data.test").stdout * 8
+def test_a_name_lookup_counts_on_another_device(both, gates, options):
+    """The caller's device must take part, or any port that both have is allowed. Its run waits for the other device."""
+    done = both(f"each -N0 'RES_OPTIONS={options} getent ahosts data.test && {gates.add(both)}' ::: 1 2")
+    assert done.stdout == both("getent ahosts data.test").stdout * 2
     assert "on d1" in done.stderr and "repeated" not in done.stderr
 
 

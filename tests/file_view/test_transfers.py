@@ -4,8 +4,9 @@ import shutil
 
 import pytest
 
-from tests.accounts import NO_RECALL, SECOND_GROUP
+from tests.accounts import SECOND_GROUP
 from tests.file_view.user_hosts import desk_of
+from tests.gates import serve_gates
 
 long = pytest.mark.long
 DESCRIBE = "find . -type f -printf '%p %m %n %G\\n' | sort; find . -type f | sort | xargs cksum"
@@ -75,11 +76,12 @@ def test_a_device_is_not_sent_what_it_has_just_made(away, desk, argument, size):
 def test_workers_pass_on_what_the_caller_has_sent():
     def count_sent(workers):
         expected, before = shell("touch shared; cksum < shared").stdout, count_sent_bytes(desk)
-        done = shell(f"each --requires 'not home' 'sleep 5; cksum < shared; :' ::: {{1..{workers}}}")
+        gate = gates.add(shell, *(device.name for device in desk.devices[1:]))
+        done = shell(f"each --requires 'not home' '{gate} cksum < shared; :' ::: {{1..{workers}}}")
         assert done.stdout == expected * workers and done.stderr.count(" on d") >= workers
         return count_sent_bytes(desk) - before
 
-    with desk_of(4, "--slots", "1", variables=NO_RECALL) as desk:
+    with desk_of(4, "--slots", "1") as desk, serve_gates(desk.devices) as gates:
         (shell := desk.shell("job"))("head -c 30000000 /dev/urandom > shared")
         assert 30e6 < count_sent(3) < 45e6
         for device in desk.devices[1:]:  # they cannot reach each other any more

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 import signal
 import sys
 import time
@@ -14,9 +15,9 @@ import pytest
 from meshwit.bench.fingerprint import cpu_model
 from meshwit.workspace.commits.journal_folders import hold_lock
 from meshwit.workspace.file_view.blocks.block_cache import BlockCache
-from tests.accounts import NO_RECALL
 from tests.file_view.environments import DebugLog
 from tests.file_view.user_hosts import desk_of
+from tests.gates import GATED, serve_gates
 from tests.mesh.devices import wait_for
 from tests.netlab import command
 from tests.portability import needs_linux
@@ -25,12 +26,6 @@ long = pytest.mark.long
 SLOW_READ = "'(head -c 1M; sleep 2.01; cat) < {} | cksum > {}.sum'"
 ON_WORKER = 'grep -q "^ *61001 *61002 " /proc/self/uid_map'
 """Succeeds on the second device only."""
-
-
-@pytest.fixture
-def overrides():
-    """These tests assert why runs are repeated, and a recall would come first on a busy machine."""
-    return NO_RECALL
 
 
 def list_processes(desk, word):
@@ -86,10 +81,10 @@ def test_a_server_that_dies(away, desk, victim):
 
 
 @long
-def test_the_server_of_a_python_call_dies(both, desk):
+def test_the_server_of_a_python_call_dies(both, desk, gates):
     body = "file = open('data'); time.sleep(1.5); open(f'{n}', 'w').write(file.read())"
-    code = f"import meshwit, time\ndef f(n): {body}\n"
-    process = both.start(f'echo content > data; python -c "{code}list(meshwit.Executor().map(f, range(12)))"')
+    code = f"import meshwit, time\n{GATED}\ndef f(n): {body}\nlist(meshwit.Executor().map(gated(f), range(12)))"
+    process = both.start(f"echo content > data; python -c {shlex.quote(code)}")
     wait_for(lambda: (both.folder / "0").exists() and list_processes(desk, "meshwit-view"), "calls run")
     for found in list_processes(desk, "meshwit-view"):
         found.kill()
@@ -104,12 +99,12 @@ def test_illegal_instruction_excludes_device():
         (older := desk.base / "cpuinfo").write_text(f"processor: 0\nmodel name: {cpu_model()}\nflags: fpu\n")
         desk.configure(desk.devices[1], replaced={"/proc/cpuinfo": str(older)})
 
-    with desk_of(2, prepare=prepare, variables=NO_RECALL) as desk:
+    with desk_of(2, "--slots", "2", prepare=prepare) as desk, serve_gates(desk.devices) as gates:
         shell = desk.shell("work")
         signals = 'sleep 9 & kill -STOP $!; kill -9 $!; trap "echo {}" USR1; kill -USR1 $$'
         assert shell(f"each --requires 'not home' '{signals}' ::: a").stdout == "a\n"
         shell(f"echo 'if {ON_WORKER}; then kill -ILL $$; fi; sleep 0.2; echo done' > program")
-        done = shell("each 'bash program {} | cat > {}' ::: $(seq 12); cat {1..12}")
+        done = shell(f"each '{gates.add(shell)} bash program {{}} | cat > {{}}' ::: $(seq 12); cat {{1..12}}")
         assert done.stdout == "done\n" * 12 and "d1 is left out: a run used an instruction" in done.stderr
 
 
@@ -143,7 +138,7 @@ def test_an_interrupted_run_keeps_its_new_files(away, desk):
 @long
 @pytest.mark.parametrize("fate", ["sleeps", "dies"])
 def test_a_caller_that_goes_away(fate):
-    with desk_of(2, variables=NO_RECALL) as desk:
+    with desk_of(2) as desk:
         shell = desk.shell("work", "meshwit each --requires 'not home'")
         process = start_reading(shell, desk)
         os.kill(desk.caller.peer.pid, signal.SIGSTOP if fate == "sleeps" else signal.SIGKILL)
@@ -207,14 +202,21 @@ def test_files_beyond_the_size_of_the_cache(limit):
         desk.configure(worker, disks={str(blocks): "64k"} if limit == "disk" else {})
         blocks.with_name("budget").write_text("20MB")
 
-    with desk_of(2, prepare=prepare, variables=NO_RECALL) as desk:
+    with desk_of(2, "--slots", "2", prepare=prepare) as desk, serve_gates(desk.devices) as gates:
         shell = desk.shell("work")
-        done = shell("head -c 60M /dev/urandom > big; each 'sleep 0.5; cat big | cksum; : {}' ::: $(seq 8)")
-        assert done.stdout == shell("cksum < big").stdout * 8
-        stored = sum(file.stat().st_size for file in (desk.devices[1].cache / "blocks").glob("*/*"))
-        assert (
-            "lost access to files" in done.stderr if limit == "disk" else "on d1" in done.stderr and 0 < stored < 21e6
-        )
+        shell("head -c 60M /dev/urandom > big")
+        expected = shell("cksum < big").stdout * 8
+
+        def run(before):
+            done = shell(f"each '{before} cat big | cksum; : {{}}' ::: $(seq 8)")
+            assert done.stdout == expected
+            return done.stderr
+
+        if limit == "disk":  # d1 cannot even load the programs of a gate
+            wait_for(lambda: "lost access to files" in run("sleep 0.5;"), "d1 gets a run", *desk.devices)
+        else:
+            assert "on d1" in run(gates.add(shell))
+            assert 0 < sum(file.stat().st_size for file in (desk.devices[1].cache / "blocks").glob("*/*")) < 21e6
 
 
 @needs_linux("file views")
@@ -228,15 +230,17 @@ def test_a_damaged_block_is_absent(tmp_path):
 
 
 @long
-def test_localhost_resolves_to_caller(both):
+def test_localhost_resolves_to_caller(both, gates):
     server = both.start("echo page > index.html; exec python -m http.server 8765 --bind 127.0.0.1")
     fetch = "import urllib.request as r; get = lambda: r.urlopen('http://localhost:8765').read().decode()"
     tolerant = "def get_or_none(_):\n  time.sleep(0.3)\n  try: return get()\n  except OSError: return 'none'"
     wait_for(lambda: both(f'python -c "{fetch}; get()"', None).returncode == 0, "it listens")
-    done = both(f"echo \"{fetch}; print(get())\" > get.py; each -N0 'sleep 0.3; python get.py 2>&1 | cat' ::: {{1..8}}")
+    (both.folder / "get.py").write_text(f"{fetch}; print(get())")
+    done = both(f"each -N0 '{gates.add(both)} python get.py 2>&1 | cat' ::: {{1..8}}")
     assert done.stdout.split() == ["page"] * 8 and "used a service of this device" in done.stderr
-    calls = f"import meshwit, time; {fetch}\n{tolerant}\nprint(*meshwit.Executor().map(get_or_none, range(24)))"
-    assert both(f'python -c "{calls}"').stdout.split() == ["page"] * 24
+    calls = f"import meshwit, time; {fetch}\n{tolerant}\n{GATED}\n"
+    calls += "print(*meshwit.Executor().map(gated(get_or_none), range(24)))"
+    assert both(f"python -c {shlex.quote(calls)}").stdout.split() == ["page"] * 24
     server.terminate()
     both.finish(server, None)
 

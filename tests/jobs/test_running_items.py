@@ -10,7 +10,6 @@ import sys
 
 import pytest
 
-from tests.accounts import NO_RECALL
 from tests.jobs.item_requests import await_item, await_job, await_output, list_items
 from tests.mesh.devices import wait_for
 from tests.programs.hosts import Shell, separate_hosts
@@ -26,7 +25,11 @@ The path is spelled with %, because a program that names one outside its folder 
 
 @pytest.fixture(scope="module")
 def mesh():
-    with separate_hosts(2, "--slots", "1", variables=NO_RECALL) as made:
+    with separate_hosts(2, "--slots", "1") as made:
+        # A task that waits for its software on the other device would be taken back, as if a test had requeued it.
+        shell = Shell(made[0] / "first", made[1][0])
+        shell("each --requires 'not home' 'sleep 0 | tr a b | grep {} || true' ::: 1")
+        shell(f"""{sys.executable} -c 'import meshwit; meshwit.Executor(requires="not home").submit(int).result()'""")
         yield made
 
 

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import NO_RECALL
 from tests.mesh.devices import Device, devices, label_devices, open_mesh, wait_for
 from tests.mesh.test_remote_functions import results
 from tests.netlab import command, require_netlab
@@ -23,7 +22,7 @@ logging.getLogger("meshwit").addHandler(handler)
 with meshwit.Executor() as executor:
     places = {place()}
     while not any("does not help" in each for each in logged):
-        places |= set(executor.map(lambda _: place(), range(4)))
+        places |= set(executor.map(lambda _: place(), range(8)))
 print(json.dumps([sorted(places), "; ".join(logged)]))
 """
 
@@ -38,9 +37,7 @@ def two(tmp_path: Path) -> Iterator[list[Device]]:
         try:
             made[1].remember_scores()
             label_devices(made)
-            for device in made:
-                device.variables |= NO_RECALL
-            open_mesh(made)
+            open_mesh(made, "--slots", "2")
             made[0].run_ok("mine", "d1")
             made[1].run_ok("mine", "d0")
             wait_for(lambda: made[0].peers()["d1"]["own"] and made[1].peers()["d0"]["own"], "d1 is d0's", *made)

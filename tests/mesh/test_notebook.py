@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.accounts import NO_RECALL
+from tests.gates import GATED, serve_gates
 from tests.mesh.devices import devices, label_devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 
@@ -18,13 +18,13 @@ import numpy, pandas, pytest, scipy.optimize
 import meshwit
 
 def same(use, **options):
-    '''The outcome of a case, which both executors must agree on.'''
+    '''The outcome of a case, which all executors must agree on.'''
     found = []
     forked = functools.partial(ProcessPoolExecutor, mp_context=multiprocessing.get_context("fork"))
-    for make in (meshwit.Executor, forked):
+    for make in (meshwit.Executor, functools.partial(meshwit.Executor, requires='peer == "d1"'), forked):
         with make(**options) as pool:
             found.append(use(pool))
-    assert repr(found[0]) == repr(found[1]), found
+    assert len(set(map(repr, found))) == 1, found
     return found[0]
 
 def place(_=None):
@@ -32,7 +32,7 @@ def place(_=None):
     return os.environ["MESHWIT_TEST_DEVICE"]
 
 with meshwit.Executor() as executor:
-    assert set(executor.map(place, range(30))) == {"d0", "d1"}
+    assert set(executor.map(gated(place), range(30))) == {"d0", "d1"}
 --- functions, with the code and the values of the moment
 FACTOR = 3
 def times(x, by=1):
@@ -140,22 +140,21 @@ print(*(each.get("text", "") for cell in notebook.cells for each in cell.outputs
 @pytest.mark.long
 def test_notebook_matches_process_pool(tmp_path):
     require_netlab()
-    with devices(3, tmp_path) as (_, made):
+    with devices(3, tmp_path) as (_, made), serve_gates(made):
         label_devices(made)
-        open_mesh(made)
+        open_mesh(made, "--slots", "2")
         made[0].run_ok("mine", "d1")
         made[1].run_ok("mine", "d0")
         wait_for(lambda: made[0].peers()["d1"]["own"] and made[1].peers()["d0"]["own"], "d1 is d0's", *made)
         notebook = made[0].popen(
             [sys.executable, "-c", RUN],
-            env=made[0].environment | NO_RECALL,
             cwd=tmp_path,
             text=True,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
         )
-        said, _ = notebook.communicate(CELLS, timeout=400)
+        said, _ = notebook.communicate(GATED + CELLS, timeout=400)
         assert notebook.returncode == 0, said
     marked = [line for line in said.splitlines() if line.startswith("[0 at d1] ")]
     assert all(any(text in line for line in marked) for text in ("says 7", "doubts", "notes")), said

@@ -13,13 +13,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import COPIES, NO_RECALL, pin_default_folders, with_copies, with_view_and_copies
+from tests.accounts import COPIES, pin_default_folders, with_copies, with_view_and_copies
+from tests.gates import GATED, UNTIL_REFUSED, serve_gates
 from tests.mesh.devices import Device, devices, label_devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 from tests.programs.hosts import own_devices, permanent_folder
 
 PROGRAM = Path(__file__).parents[1] / "client" / "program"
-START = """
+START = (
+    GATED
+    + UNTIL_REFUSED
+    + """
 import json, os, sys, time
 from pathlib import Path
 
@@ -32,7 +36,12 @@ def place():
 def show(function, count):
     with meshwit.Executor() as executor:
         print(json.dumps(list(executor.map(function, range(count)))))
+
+def show_refused(function, count):
+    with meshwit.Executor() as executor:
+        print(json.dumps(map_until_refused(executor, function, range(count))))
 """
+)
 
 
 @pytest.fixture(scope="module")
@@ -41,7 +50,7 @@ def mesh(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Device]]:
     require_netlab()
     with devices(3, tmp_path_factory.mktemp("own")) as (_, made):
         label_devices(made)
-        open_mesh(made)
+        open_mesh(made, "--slots", "2")
         made[0].run_ok("mine", "d1")
         made[1].run_ok("mine", "d0")
         wait_for(lambda: made[0].peers()["d1"]["own"] and made[1].peers()["d0"]["own"], "d1 is d0's", *made)
@@ -49,10 +58,10 @@ def mesh(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Device]]:
 
 
 @pytest.fixture
-def three(mesh: list[Device], overrides: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> list[Device]:
-    """Most of these tests assert which devices took part, so the caller must not take its calls back."""
-    monkeypatch.setattr(mesh[0], "variables", mesh[0].variables | NO_RECALL | overrides)
-    return mesh
+def three(mesh: list[Device], overrides: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> Iterator[list[Device]]:
+    monkeypatch.setattr(mesh[0], "variables", mesh[0].variables | overrides)
+    with serve_gates(mesh):
+        yield mesh
 
 
 @pytest.fixture
@@ -95,17 +104,25 @@ def results(device: Device, folder: Path, text: str) -> tuple[list, str]:
 
 @with_view_and_copies
 def test_functions_run_on_all_owner_devices(three, program):
-    found, _ = results(three[0], program, "show(lambda x: (x, beside.version(x), place()), 30)")
+    found, _ = results(three[0], program, "show(gated(lambda x: (x, beside.version(x), place())), 30)")
     assert [each[:2] for each in found] == [[x, 1] for x in range(30)]
     assert {each[2] for each in found} == {"d0", "d1"}
 
 
 @pytest.mark.long
-@with_view_and_copies
-def test_results_match_local_calls(three, program):
+@pytest.mark.parametrize(
+    ("overrides", "device"),
+    [
+        pytest.param({}, "d0", id="view at home"),
+        pytest.param({}, "d1", id="view"),
+        pytest.param(COPIES, "d0", id="copies at home"),
+        pytest.param(COPIES, "d1", id="copies", marks=pytest.mark.xfail(reason="a large array counts as a file")),
+    ],
+)
+def test_results_match_local_calls(three, program, device):
     expected, _ = printed(three[0], program, "cases.py", "plain")
     shutil.copy(PROGRAM / "beside.py", program)
-    assert printed(three[0], program, "cases.py", "meshwit")[0] == expected
+    assert printed(three[0], program, "cases.py", "meshwit", f'peer == "{device}"')[0] == expected
 
 
 @pytest.mark.sample(1)
@@ -118,7 +135,7 @@ Path("fresh.py").write_text("def value(): return 1")
 import fresh
 {before}
 Path("fresh.py").write_text("def value(): return 2222")
-show(lambda x: (fresh.value(), place()), 30)
+show(gated(lambda x: (fresh.value(), place())), 30)
 """
     found, messages = results(three[0], program, text)
     assert {tuple(each) for each in found} == {(1, "d0"), (1, "d1")}
@@ -146,8 +163,8 @@ def draw(x):
     return len(vars(time).pop("figure")), where
 
 with meshwit.Executor() as executor:
-    list(executor.map(draw, range(12)))
-show(lambda x: draw(100), 30)
+    list(executor.map(gated(draw), range(12)))
+show(gated(lambda x: draw(100)), 30)
 """
     found, messages = results(three[0], program, text)
     assert "d1 does not help" in messages
@@ -263,18 +280,18 @@ def use(x):
 )
 @with_copies
 def test_functions_using_other_folders_run_at_caller(three, program, permanent_home, text):
-    """On another device the same names lead to other files, or to none."""
+    """On another device the same names lead to other files, or to none. A deletion cannot be repeated."""
     found, messages = results(
         three[0],
         program,
         text
-        + """
+        + f"""
 def both(x):
     here = place()
     use(x)
     return here
 
-show(both, 10)
+{"show(gated(both), 10)" if text is DELETE else "show_refused(both, 10)"}
 import shutil
 shutil.rmtree(os.path.expanduser("~/meshwit-test-%d" % os.getpid()), ignore_errors=True)
 """,
@@ -294,7 +311,7 @@ def full(x):
     place()
     return os.path.abspath("note.txt")
 
-show(full, 10)
+show(gated(full), 10)
 """,
     )
     assert found == [str(program / "note.txt")] * 10
@@ -303,7 +320,7 @@ show(full, 10)
 @with_copies
 @pytest.mark.long
 def test_returned_temporary_files_are_at_caller(three, program):
-    found, _ = results(three[0], program, "import tempfile\nshow(lambda x: (place(), tempfile.mkdtemp()), 10)")
+    found, _ = results(three[0], program, "import tempfile\nshow(gated(lambda x: (place(), tempfile.mkdtemp())), 10)")
     for _, folder in found:
         Path(folder).rmdir()
     assert {where for where, _ in found} == {"d0"}
@@ -322,11 +339,11 @@ def job(x):
     return place(), tools.price(x)
 
 with meshwit.Executor() as executor:
-    assert {each[1] for each in executor.map(job, [2] * 8)} == {(6, 1)}
+    assert {each[1] for each in executor.map(gated(job), [2] * 8)} == {(6, 1)}
     tools.RATE, tools.NAMES["a"] = 50, 7
-    changed = list(executor.map(job, [2] * 20))
+    changed = list(executor.map(gated(job), [2] * 20))
     tools.RATE = 3
-    assert {each[1] for each in executor.map(job, [2] * 8)} == {(6, 7)}
+    assert {each[1] for each in executor.map(gated(job), [2] * 8)} == {(6, 7)}
 print(json.dumps(changed))
 """,
     )
@@ -342,9 +359,9 @@ def test_file_reading_module_pins_only_its_users(three, program):
 import rates
 rates.FACTOR = 2
 with meshwit.Executor() as executor:
-    used = list(executor.map(lambda x: (rates.FACTOR, place()), range(10)))
+    used = map_until_refused(executor, lambda x: (rates.FACTOR, place()), range(10))
 with meshwit.Executor() as executor:
-    print(json.dumps([used, list(executor.map(lambda x: place(), range(30)))]))
+    print(json.dumps([used, list(executor.map(gated(lambda x: place()), range(30)))]))
 """
     (used, places), messages = results(three[0], program, text)
     assert ({tuple(each) for each in used}, {*places}) == ({(2, "d0")}, {"d0", "d1"})
@@ -381,7 +398,7 @@ calendar.setfirstweekday(6)
 decimal.getcontext().prec = 5
 os.environ["TZ"] = "Asia/Tokyo"
 time.tzset()
-show(lambda x: (place(), str(decimal.Decimal(1) / 7), time.localtime(0).tm_hour, calendar.firstweekday()), 30)
+show(gated(lambda x: (place(), str(decimal.Decimal(1) / 7), time.localtime(0).tm_hour, calendar.firstweekday())), 30)
 """,
     )
     assert {where for where, *_ in found} == {"d0", "d1"}
@@ -403,7 +420,7 @@ def use(x):
         assert os.path.exists(folder + "/a") and os.listdir(folder) == ["a"]
     return place()
 
-show(use, 30)
+show(gated(use), 30)
 """
     found, messages = results(three[0], program, text)
     assert set(found) == {"d0", "d1"}, messages
@@ -419,7 +436,7 @@ with meshwit.Executor() as executor:
     found = []
     for value in "ab":
         os.environ["SETTING"] = value
-        found += set(executor.map(lambda _: (place(), os.environ["SETTING"]), range(20)))
+        found += set(executor.map(gated(lambda _: (place(), os.environ["SETTING"])), range(20)))
 print(json.dumps(sorted(found)))
 """.replace("SETTING", name)
     assert results(three[0], program, text)[0] == [["d0", "a"], ["d0", "b"], ["d1", "a"], ["d1", "b"]]
@@ -427,6 +444,7 @@ print(json.dumps(sorted(found)))
 
 def test_exceptions_are_preserved(three, program):
     text = """
+@gated
 def refuse(x):
     raise KeyError(place()[:1], x)
 
@@ -450,7 +468,7 @@ import only_here
 def double(x):
     return place(), only_here.double(x)
 
-show(double, 10)
+show_refused(double, 10)
 """
     found, messages = results(three[0], program, text)
     assert found == [["d0", 2 * x] for x in range(10)]
@@ -474,7 +492,7 @@ def tax(x):
     import firm
     return firm.tax(x)
 
-show(tax, 12)
+show_refused(tax, 12)
 """
     found, messages = results(three[0], program, text)
     assert found == [2.0 * x for x in range(12)]
@@ -486,7 +504,7 @@ import os, time, warnings
 from concurrent.futures import as_completed
 import numpy, pandas
 import beside, meshwit
-executor = meshwit.Executor()
+executor = meshwit.Executor(requires=os.environ["REQUIRES"])
 FACTOR = 3
 def times(x):
     time.sleep(0.05)
@@ -494,7 +512,8 @@ def times(x):
 def places(_):
     time.sleep(0.1)
     return os.environ["MESHWIT_TEST_DEVICE"]
-print(sorted(set(executor.map(places, range(20)))))
+with meshwit.Executor() as anywhere:
+    print(sorted(set(anywhere.map(gated(places), range(20)))))
 ---
 print(list(executor.map(times, range(6))) == list(map(times, range(6))))
 ---
@@ -551,26 +570,29 @@ PRINTED = [
     "[0, 2, 4, 6]\nTrue",
     "True",
     "[1 2 3 4 5]",
-    "[0 at d0] says 7\n[None]",
+    "[0 at DEVICE] says 7\n[None]",
     "ValueError(1) raise ValueError(x)",
     "stays here",
     "ended",
 ]
 
 
-def test_notebook_works_unchanged(three, program):
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("device", ["d1", "d0"])
+def test_notebook_works_unchanged(three, program, device):
+    three[0].variables["REQUIRES"] = f'peer == "{device}"'
     (program / "notebook.py").write_text(f"""
 import json
 import nbformat.v4 as made
 from nbclient import NotebookClient
 
-cells = {CELLS.split("---")!r}
+cells = {(GATED + CELLS).split("---")!r}
 notebook = made.new_notebook(cells=[made.new_code_cell(each) for each in cells])
 NotebookClient(notebook, timeout=60, kernel_name="python3").execute()
 print(json.dumps(["".join(one.get("text", "") for one in cell.outputs).strip() for cell in notebook.cells]))
 """)
     (line,), _ = printed(three[0], program, "notebook.py")
-    assert [re.sub(r"\n+", "\n", each).replace("at d1]", "at d0]") for each in json.loads(line)] == PRINTED
+    assert [re.sub(r"\n+", "\n", each).replace(f"at {device}]", "at DEVICE]") for each in json.loads(line)] == PRINTED
 
 
 @pytest.mark.long
@@ -686,11 +708,16 @@ def test_multiprocessing_state_runs_at_home(three, program):
     text = """
 import multiprocessing
 if __name__ == "__main__":
+    with meshwit.Executor(initializer=id, initargs=(multiprocessing.get_context("spawn").Lock(),)) as executor:
+        print(json.dumps(map_until_refused(executor, lambda _: place(), range(12))))
+"""
+    assert results(three[0], program, text)[0] == ["d0"] * 12
+    text = """
+import multiprocessing
+if __name__ == "__main__":
     with multiprocessing.Manager() as manager:
         seen = manager.dict()
-        with meshwit.Executor(initializer=id, initargs=(multiprocessing.get_context("spawn").Lock(),)) as executor:
-            assert set(executor.map(lambda _: place(), range(12))) == {"d0"}
-        show(lambda x: seen.setdefault(x, place()), 12)
+        show_refused(lambda x: seen.setdefault(x, place()), 12)
         assert len(seen) == 12
 """
     found, messages = results(three[0], program, text)
@@ -719,7 +746,7 @@ def in_child(method):
 for function, argument in (in_thread, None), (in_child, "fork"), (in_child, "spawn"):
     with meshwit.Executor(requires='peer == "d1"') as executor:
         print(str(executor.submit(function, argument).exception()).splitlines()[0])
-show(lambda _: nested(4), 6)
+show(gated(lambda _: nested(4)), 6)
 """
     lines, messages = printed(three[0], program, "-c", START + text)
     assert all("uses the file note.txt" in line.replace("../", "") for line in lines[:3]), lines

@@ -16,8 +16,8 @@ import pytest
 
 from meshwit.client.builds.make_job import limit_jobs
 from meshwit.client.builds.recipes import StepKind, classify_recipe
-from tests.accounts import NO_RECALL
 from tests.file_view.user_hosts import desk_of
+from tests.gates import serve_gates
 from tests.programs.compilations import check_warnings_and_headers, summary
 from tests.programs.hosts import Shell
 
@@ -90,13 +90,13 @@ def test_without_a_view(tmp_path):
 @pytest.mark.long
 @pytest.mark.main_path
 def test_sub_makes_share_the_jobserver_and_both_devices(desk, shell):
-    shell.variables |= NO_RECALL
     (shell.folder / "where").write_text(f"date +%s.%N; sleep 1; date +%s.%N; {WHERE}")
     (shell.folder / "nested").write_text("make $1.1 $1.2 $1.3\n")
-    rules = "all: a b\na:\n\t$(MAKE) a.1 a.2 a.3\nb:\n\t+sh nested b\n.DEFAULT:\n\tsh where >$@\n"
-    (shell.folder / "Makefile").write_text(rules)
+    rules = "all: a b\na:\n\t$(MAKE) a.1 a.2 a.3\nb:\n\t+sh nested b\n.DEFAULT:\n\t%s sh where >$@\n"
     before = len(desk.caller.get("jobs"))
-    assert "jobserver" not in shell("meshwit make -j2").stderr
+    with serve_gates(desk.devices) as gates:
+        (shell.folder / "Makefile").write_text(rules % gates.add(shell))
+        assert "jobserver" not in shell("meshwit make -j2").stderr
     runs = [file.read_text().split() for file in shell.folder.glob("?.?")]
     assert len(runs) == 6 and len({host for *_, host in runs}) == 2
     assert max(sum(start <= at < end for start, end, _ in runs) for at, *_ in runs) <= 2

@@ -17,7 +17,7 @@ from tests.programs.hosts import Shell, own_devices
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory):
     require_netlab()
-    with own_devices(2, tmp_path_factory.mktemp("pair"), prepare=label_devices) as made:
+    with own_devices(2, tmp_path_factory.mktemp("pair"), "--slots", "2", prepare=label_devices) as made:
         yield made
 
 

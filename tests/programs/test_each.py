@@ -14,7 +14,8 @@ import pytest
 from meshwit.bench.cores import usable_cores
 from meshwit.client.each.expansion.study_inputs import table_source
 from meshwit.programs.studies import grid_values
-from tests.accounts import NO_RECALL, with_copies, with_view_and_copies
+from tests.accounts import with_copies, with_view_and_copies
+from tests.gates import serve_gates
 from tests.mesh.devices import ROOT, wait_for
 from tests.netlab import command, require_netlab
 from tests.programs.hosts import Shell, own_devices
@@ -129,14 +130,16 @@ def test_scripts_and_python_run_programs_elsewhere(elsewhere):
 
 @long
 @with_copies
-def test_local_only_dependencies_run_locally(elsewhere):
-    elsewhere.variables |= NO_RECALL
+def test_local_only_dependencies_run_locally(elsewhere, pair):
     done = elsewhere("echo x > ../outer; meshwit each cat ::: ../outer")
     assert done.stdout == "x\n" and "ran in place on this device: run 1 uses ../outer, outside" in done.stderr
-    done = elsewhere(
-        "mkdir ../bin; cp /bin/sleep ../bin/nap; PATH=$PWD/../bin:$PATH meshwit each nap ::: .5 .5 .5 .5 .5"
-    )
-    assert "5 on d0" in done.stderr and "d1 is left out" in done.stderr and "nap" in done.stderr
+    elsewhere("mkdir ../bin; cp /bin/sleep ../bin/nap")
+    with serve_gates(pair) as gates:
+        gate = gates.add(elsewhere)
+        process = elsewhere.start(f"PATH=$PWD/../bin:$PATH meshwit each 'nap {{}}; {gate}' ::: 0 0 0 0 0")
+        assert "nap" in next(line for line in process.stderr if "d1 is left out" in line)
+        gates.open(gate)
+        assert "5 on d0" in elsewhere.finish(process).stderr
 
 
 @long
@@ -193,9 +196,9 @@ def test_a_full_disk_at_home_changes_nothing(tmp_path, overrides):
 @long
 def test_killed_peers_lose_and_repeat_nothing(tmp_path):
     require_netlab()
-    with own_devices(2, tmp_path, variables=NO_RECALL) as made:
+    with own_devices(2, tmp_path, "--slots", "2") as made, serve_gates(made) as gates:
         shell = Shell(tmp_path / "work", made[0])
-        line = "seq 40 | each --joblog j --resume 'echo {} >> log; sleep 0.3'"
+        line = f"seq 40 | each --joblog j --resume 'echo {{}} >> log; {gates.add(shell)} sleep 0.3'"
         process, log = shell.start(line), shell.folder / "j"
         wait_for(lambda: log.exists() and "d1" in log.read_text(), "the other device works")
         made[1].kill()

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import NO_RECALL
 from tests.programs.hosts import Shell, separate_hosts
 
 pytestmark = pytest.mark.long
@@ -22,7 +21,7 @@ with meshwit.Executor() as pool:
 
 @pytest.fixture(scope="module")
 def hosts():
-    with separate_hosts(variables=NO_RECALL) as made:
+    with separate_hosts() as made:
         yield made
 
 

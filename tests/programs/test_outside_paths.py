@@ -9,14 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import COPIES, NO_RECALL
+from tests.accounts import COPIES
+from tests.gates import GATED, UNTIL_REFUSED, serve_gates
 from tests.mesh.devices import label_devices
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, own_devices, separate_temporary_folder
 
 pytestmark = pytest.mark.long
 
-START = """
+START = (
+    GATED
+    + UNTIL_REFUSED
+    + """
 import glob, os, shutil, tempfile, time
 from pathlib import Path
 import meshwit
@@ -25,11 +29,16 @@ def slowly(n):
     time.sleep(0.2)
     return f(n), os.environ["MESHWIT_TEST_DEVICE"]
 """
+)
 BOTH = """
 with meshwit.Executor() as pool:
     elsewhere = pool.options(requires="not home").submit(slowly, 0)
     print(elsewhere.exception() or elsewhere.result()[1])
-    print([value for value, _ in pool.map(slowly, range(8))])
+    if elsewhere.exception():
+        results = map_until_refused(pool, slowly, range(8))
+    else:
+        results = pool.map(gated(slowly), range(8))
+    print([value for value, _ in results])
 print([f(n) for n in range(8)])
 """
 ONES = "import zarr\ndef ones(path):\n    return zarr.create_array(path, data=zarr.ones((8, 4))[:], chunks=(1, 4))\n"
@@ -51,7 +60,7 @@ def hosts(tmp_path_factory):
             device.variables |= {"HOME": str(home), "TMPDIR": str(temporary)}
         made[1].account.disks = {"/dev/shm": "2G"}
 
-    with own_devices(2, folder, "--slots", "1", prepare=prepare, variables=COPIES | NO_RECALL) as made:
+    with own_devices(2, folder, "--slots", "1", prepare=prepare, variables=COPIES) as made:
         yield made
 
 
@@ -61,7 +70,8 @@ def run(hosts):
         shell = Shell(Path(tempfile.mkdtemp(dir=hosts[1].hidden)), hosts[0])
         (shell.folder / "p.py").write_text(START + textwrap.dedent(code) + textwrap.dedent(main))
         run.folder = shell.folder
-        return shell(f"{prefix} python p.py")
+        with serve_gates(hosts):
+            return shell(f"{prefix} python p.py")
 
     return run
 
@@ -178,7 +188,7 @@ def test_an_initializer_uses_the_files_of_the_caller(run, value, places):
             VALUE = {value}
         f = lambda n: VALUE
         with meshwit.Executor(initializer=prepare) as pool:
-            found = set(pool.map(slowly, range(8)))
+            found = set({"pool.map(gated(slowly)" if "d1" in places else "map_until_refused(pool, slowly"}, range(8)))
         with meshwit.Executor(initializer=prepare, requires="not home") as pool:
             call = pool.submit(slowly, 0)
             print(sorted(found | (set() if call.exception() else {{call.result()}})))
@@ -190,6 +200,7 @@ def test_dask_is_not_limited_to_the_cores_of_its_caller(run):
     pytest.importorskip("dask")
     main = """
         import dask
+        @gated
         def span():
             began = time.time()
             time.sleep(1)
@@ -206,10 +217,11 @@ def test_a_dask_merge_keeps_all_rows(run):
     main = """
         import dask.dataframe as dd, pandas as pd
         frame = pd.DataFrame({"id": range(8000), "x": 1})
-        slow = dd.from_pandas(frame, 16).map_partitions(lambda part: time.sleep(0.3) or part, meta=frame[:0])
+        def spread():
+            return dd.from_pandas(frame, 16).map_partitions(gated(lambda part: time.sleep(0.3) or part), meta=frame[:0])
         with meshwit.Executor() as pool:
             print(pool.options(requires="not home").submit(lambda: len(dd.from_pandas(frame, 2))).result())
-            for shuffled in (slow.merge(slow, on="id"), slow.shuffle("id")):
+            for shuffled in ((slow := spread()).merge(slow, on="id"), spread().shuffle("id")):
                 print(len(shuffled.compute(scheduler=pool)))
     """
     assert run("", main).stdout.split() == ["8000"] * 3
@@ -220,6 +232,7 @@ def test_a_dask_merge_keeps_all_rows(run):
 )
 def test_a_call_that_raises_keeps_its_exception_and_files(run, options, lines):
     code = """
+        @gated
         def fit(n):
             os.makedirs("ck", exist_ok=True)
             with open(f"ck/{n}.txt", "a") as file:

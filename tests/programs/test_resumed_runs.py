@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import NO_RECALL, with_view_and_copies
+from tests.accounts import with_view_and_copies
 from tests.programs.hosts import Shell, separate_hosts
 
 pytestmark = pytest.mark.long
@@ -22,13 +22,14 @@ LOGGED = "each -j2 --joblog ../log ./step.sh ::: a b"
 
 @pytest.fixture(scope="module")
 def hosts():
-    with separate_hosts(2, "--slots", "2", variables=NO_RECALL) as made:
+    with separate_hosts(2, "--slots", "2") as made:
         yield made
 
 
-@pytest.fixture
-def mesh(hosts, overrides):
-    return Shell(Path(tempfile.mkdtemp(dir=hosts[0]), "work"), hosts[1][0], variables=overrides)
+@pytest.fixture(params=["home", "not home"])
+def mesh(hosts, overrides, request):
+    each = f"meshwit each --requires '{request.param}'"
+    return Shell(Path(tempfile.mkdtemp(dir=hosts[0]), "work"), hosts[1][0], each, overrides)
 
 
 def write_step(shell, code):

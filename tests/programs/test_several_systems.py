@@ -10,7 +10,8 @@ import os
 
 import pytest
 
-from tests.accounts import NO_RECALL, PATH
+from tests.accounts import PATH
+from tests.gates import serve_gates
 from tests.jobs.laptop_mesh import OPTIONS, TOMORROW, LaptopMesh
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, own_devices
@@ -34,7 +35,7 @@ def mesh(request, tmp_path_factory):
     def prepare(made):
         made[1].variables |= environment(code, other) | {"PATH": f"{other}{os.pathsep}{PATH}"}
 
-    with own_devices(2, folder, *OPTIONS, prepare=prepare, variables=NO_RECALL) as made:
+    with own_devices(2, folder, *OPTIONS, prepare=prepare) as made:
         yield LaptopMesh(made, lambda name: Shell(folder / "work" / name, made[0]))
 
 
@@ -68,7 +69,8 @@ def test_a_tool_that_differs_gives_the_callers_output(mesh, kind, command):
 @pytest.mark.parametrize("kind", ["attached", "detached", "script"])
 def test_a_job_on_several_systems_says_so_once(mesh, kind):
     shell = mesh.shell()
-    done = shell(f"{INPUTS}; " + as_job(kind, "sleep 1; rev {} > {}.out"))
+    with serve_gates([mesh.laptop, mesh.box]) as gates:
+        done = shell(f"{INPUTS}; " + as_job(kind, f"{gates.add(shell)} rev {{}} > {{}}.out"))
     assert (done.stdout + done.stderr).count(NOTICE) == 1, done.stderr
 
 

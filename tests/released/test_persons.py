@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import NO_RECALL
 from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.netlab import require_netlab
 from tests.released.members import Member, members
@@ -40,7 +39,7 @@ def calls(device: Member, folder: Path, *names: str) -> tuple[list[str], str]:
     program.write_text(PROGRAM)
     arguments = [sys.executable, str(program), str(folder), *names]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    with device.popen(arguments, env=device.environment | NO_RECALL, text=True, **pipes) as process:
+    with device.popen(arguments, text=True, **pipes) as process:
         try:
             printed, messages = process.communicate(timeout=90)
         finally:

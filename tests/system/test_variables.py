@@ -12,7 +12,8 @@ from meshwit.model.job_variables import adopt_variables, folder_variables
 from meshwit.programs.messages import RunRequest
 from meshwit.programs.run_host import RunHost, check_device
 from meshwit.programs.run_variables import adapt_variables
-from tests.accounts import COPIES, NO_RECALL
+from tests.accounts import COPIES
+from tests.gates import serve_gates
 from tests.netlab import require_netlab
 from tests.portability import needs_linux
 from tests.programs.hosts import Shell, own_devices
@@ -97,7 +98,7 @@ def test_command_needing_missing_locale_is_refused(tmp_path, command, variables)
 @pytest.mark.long
 def test_variables_and_locales_apply_remotely(tmp_path):
     require_netlab()
-    with own_devices(2, tmp_path, variables=COPIES | NO_RECALL) as made:
+    with own_devices(2, tmp_path, "--slots", "2", variables=COPIES) as made, serve_gates(made) as gates:
         shell = Shell(tmp_path / "work" / "job", made[0], "meshwit each --requires 'not home'")
         shell("mkdir src; echo 'rate = 7' >src/model.py; echo 9 >src/seed; echo é >word")
         code = "import os, model; print(model.rate, open(os.environ['SEED']).read().strip(), os.environ['CONF'])"
@@ -111,7 +112,8 @@ def test_variables_and_locales_apply_remotely(tmp_path):
         anywhere = "export REF=$(realpath ../ref); meshwit each 'sleep 0.3; python ref.py; : {}' ::: 1 2 3 4 5 6 7 8"
         assert shell(anywhere).stdout == "['genome']\n" * 8
         (shell.folder / "indirect.py").write_text("import ref")
-        assert shell(anywhere.replace("ref.py;", "-B indirect.py &&")).stdout == "['genome']\n" * 8
+        indirect = anywhere.replace("python ref.py;", f"{gates.add(shell)} python -B indirect.py &&")
+        assert shell(indirect).stdout == "['genome']\n" * 8
         count = "export LC_ALL=tlh_QO.UTF-8; env wc -m <word; each 'wc -m <{}' ::: word"
         assert shell(count).stdout == "3\n3\n"
         shutil.copytree("/usr/lib/locale/C.utf8", tmp_path / "work" / "tlh_QO.UTF-8")  # only the caller sees it

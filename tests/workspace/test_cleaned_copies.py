@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import COPIES, NO_RECALL
+from tests.accounts import COPIES
 from tests.mesh.devices import wait_for
 from tests.portability import needs_posix
 from tests.programs.hosts import Shell, own_devices
@@ -155,7 +155,7 @@ with meshwit.Executor(requires="not home") as executor:
     ],
 )
 def test_a_cleaner_on_another_device(tmp_path, line, code):
-    variables = COPIES | NO_RECALL | {"MESHWIT_SCRATCH": str(tmp_path / "scratch")}
+    variables = COPIES | {"MESHWIT_SCRATCH": str(tmp_path / "scratch")}
     with own_devices(2, tmp_path, variables=variables) as (caller, _):
         shell = Shell(tmp_path / "work", caller)
         (shell.folder / "call.py").write_text(CALL)

@@ -1,5 +1,5 @@
 """Calls functions of all kinds and prints what comes back, one line each: `cases.py plain` without any executor,
-`cases.py meshwit` with `meshwit.Executor`. Both must print the same."""
+`cases.py meshwit [REQUIREMENT]` with `meshwit.Executor`. Both must print the same."""
 
 from __future__ import annotations
 
@@ -162,7 +162,7 @@ def main():
         for name, case in cases(called):
             print(f"{name}: {case()!r}")
         return
-    with meshwit.Executor() as executor:
+    with meshwit.Executor(requires=" ".join(sys.argv[2:])) as executor:
         print("without a peer" if executor.here else "with a peer", file=sys.stderr)
         for name, case in cases(lambda *call: executor.submit(*call).result(60)):
             print(f"{name}: {case()!r}", flush=True)
