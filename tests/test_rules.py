@@ -20,6 +20,7 @@ ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "meshwit"
 LINES_MAX = 800
 MODULES_PER_FOLDER_MAX = 26
+TEST_MODULES_WITHOUT_PLACEMENT_MAX = 5
 VAGUE_NAMES = {"utils", "util", "helpers", "helper", "common", "manager", "base", "misc"}
 
 SHARED = "blob codec events extras files lazy model moved_modules outcome system version"
@@ -560,6 +561,18 @@ def test_names_of_test_files_are_unique():
     files = [path for path in Path(__file__).parent.rglob("test_*.py") if not (path.parent / "__init__.py").exists()]
     names = Counter(path.name for path in files)
     assert [name for name, count in names.items() if count > 1] == []
+
+
+def test_few_test_modules_turn_placement_off():
+    """Use a requirement or `tests.gates`. A module also counts if it imports from one that does so."""
+    paths = set((ROOT / "tests").rglob("*.py")) - {ROOT / "tests/accounts.py", ROOT / "tests/test_rules.py"}
+    sources = {name_of(path): path.read_text(encoding="utf-8") for path in paths}
+    found, words = set(), ["NO_RECALL", "RECALL_VARIABLE", "MESHWIT_FILE_VIEW_RECALL"]
+    while more := {name for name, source in sources.items() if any(word in source for word in words)} - found:
+        found |= more
+        words = [*more, *(" import ".join(name.rsplit(".", 1)) for name in more)]
+    assert [name for name in found if ".test_" not in name] == [], "a fixture or helper would hide its users"
+    assert len(found) <= TEST_MODULES_WITHOUT_PLACEMENT_MAX, sorted(found)
 
 
 def test_the_language_names_no_activity():
