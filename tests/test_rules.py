@@ -123,7 +123,7 @@ CORE_MODULES = (
     "meshwit/workspace/commits/validation.py",
     "meshwit/workspace/commits/rerun_placement.py",
     "meshwit/workspace/commits/tool_state.py",
-    *(f"meshwit/workspace/file_view/{name}.py" for name in ("module_searches", "task_recall", "view_or_copy")),
+    *(f"meshwit/workspace/file_view/{name}.py" for name in ("module_searches", "stalls", "view_or_copy")),
     "meshwit/workspace/observations.py",
     *(f"meshwit/programs/run_cache/{name}.py" for name in ("listed_names", "program_traits", "run_settings")),
     "meshwit/peer/forking/template_choice.py",

@@ -273,7 +273,7 @@ def test_one_idle_slot_recalls_one_of_two_stalled_runs():
         shell("head -c 30M /dev/urandom > big")
         done = shell(f"export NET=$(readlink /proc/self/ns/net) S={signals}; each --local $S sh run ::: 1 2 3")
         assert done.stdout == shell("cksum < big").stdout * 3
-        assert "waited for files while this device was idle" in done.stderr and "2 on d0" in done.stderr
+        assert "waited for files" in done.stderr and "2 on d0" in done.stderr
 
 
 @pytest.mark.skipif(not shutil.which("make"), reason="needs make")

@@ -259,7 +259,7 @@ def test_an_idle_caller_takes_back_a_run_from_a_slow_link():
         shell = desk.shell("work")
         done = shell("head -c 60M /dev/urandom > big; each 'sleep 2; cksum < big; : {}' ::: 1 2 3")
         assert done.stdout == shell("cksum < big").stdout * 3
-        assert "waited for files while this device was idle" in done.stderr and "3 on d0" in done.stderr
+        assert "waited for files" in done.stderr and "3 on d0" in done.stderr
 
 
 @long
@@ -288,4 +288,4 @@ def test_lookups_behind_prefetched_blocks_count_as_waiting():
         (shell.folder / "late").write_text(late)
         done = shell("export NET=$(readlink /proc/self/ns/net); each 'sleep 2; sh late; cksum < big; : {}' ::: 1 2 3")
         assert done.stdout == shell("cksum < big").stdout * 3
-        assert "waited for files while this device was idle" in done.stderr and "3 on d0" in done.stderr
+        assert "waited for files" in done.stderr and "3 on d0" in done.stderr

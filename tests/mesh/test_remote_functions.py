@@ -116,7 +116,7 @@ def test_functions_run_on_all_owner_devices(three, program):
         pytest.param({}, "d0", id="view at home"),
         pytest.param({}, "d1", id="view"),
         pytest.param(COPIES, "d0", id="copies at home"),
-        pytest.param(COPIES, "d1", id="copies", marks=pytest.mark.xfail(reason="a large array counts as a file")),
+        pytest.param(COPIES, "d1", id="copies"),
     ],
 )
 def test_results_match_local_calls(three, program, device):

@@ -93,7 +93,8 @@ class StepSlots:
                 self._seconds[claim.family].append(seconds := now - claim.since)
             if claim in self._staying:
                 self._staying.remove(claim)
-            if claim.item is not None and self._scheduled.pop(claim.item, None):
+            if claim.item is not None and claim.item in self._scheduled:
+                del self._scheduled[claim.item]
                 if seconds:
                     self._grant_staying(now)  # before the scheduler fills the slot
                     peer = _AWAY if claim.is_away else _HERE

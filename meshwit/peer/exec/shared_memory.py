@@ -229,6 +229,11 @@ class Segments:
                 raise SegmentError(f"segment {ref.name!r} of {len(mapped)} bytes has no {ref.size} at {ref.offset}")
             return self._lease(mapped, ref, sender).toreadonly()
 
+    @property
+    def folder(self) -> Path:
+        """The folder of all segments."""
+        return self._files.directory
+
     def map_privately(self, buffer: memoryview) -> memoryview | None:
         """A writable, copy-on-write view of a buffer that is in a segment; None if it must be copied instead."""
         with self._lock:

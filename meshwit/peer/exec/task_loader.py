@@ -44,6 +44,7 @@ from meshwit.plugins.packages import (
     with_change_warning,
 )
 from meshwit.plugins.registry import Registry, load_controller
+from meshwit.pycall.pickling.array_buffers import list_memory_folders
 from meshwit.pycall.pickling.by_value import FUNCTIONS
 from meshwit.pycall.pickling.call_loading import CallLoading
 from meshwit.pycall.worker.breakpoints import explain_breakpoint
@@ -130,7 +131,7 @@ class WorkerEnvironment(Codec):
             Capture.current.separate_stderr()
         self._use_environment(calling)
         if calling.get("traces_inputs") and self.inputs is None:
-            self.inputs = input_watch.InputWatch(self._stores, self._scratch)
+            self.inputs = input_watch.InputWatch([*self._stores, *list_memory_folders()], self._scratch)
         self._use_folders(calling)
         if calling.get("system"):
             self._conventions.follow(calling["system"], self.foreign_files)
@@ -168,7 +169,8 @@ class WorkerEnvironment(Codec):
             if self.foreign_files is None:
                 workspace = workspaces.Workspace(self.context.cache, self._blobs, ABOVE)
                 os.chdir(workspace.folder)
-                needed, files = [*self._stores, self._scratch], file_accesses.FileAccesses(workspace, self._blobs)
+                needed = [*self._stores, *list_memory_folders(), self._scratch]
+                files = file_accesses.FileAccesses(workspace, self._blobs)
                 self.foreign_files = ForeignFiles(workspace.folder, needed, self._scratch / MODULES, files)
                 threading.Thread(target=self.foreign_files.await_refusals, name="meshwit-refusals", daemon=True).start()
             self.foreign_files.outside.adopt(calling)

@@ -162,9 +162,11 @@ class Leader(abc.ABC):
         attempts = list_attempts(step, [item]) if step.scheduler.assignments.is_held_by(item, peer) else []
         if (effects := step.scheduler.stalled(peer, item, stall, now)) is None:
             return []
+        if peer not in step.recalled:  # its side effects may happen twice
+            text, name = "a run waited for files, so it starts again on another device\n", self._name_of(peer)
+            self._notify(events.Printed(step.activity, None, -1, text, name, stderr=True, at=self.elapsed(now)))
         step.recalled.setdefault(peer, set()).add(item)
         self._count_dropped(attempts, now)
-        self._on_recall(peer, item, now)
         self._dispatcher.apply_effects(step, effects, now)
         return self._advance(now)
 
@@ -465,9 +467,6 @@ class Leader(abc.ABC):
     def _find_origin(self, step: StepRun, peer: PeerId, worker: int, item: int) -> ReportOrigin | None:
         """Describe a report for the ledger; None if it does not belong there."""
         return find_origin(step, peer, self._name_of(peer), worker, item)
-
-    def _on_recall(self, peer: PeerId, item: int, now: float) -> None:  # noqa: B027
-        """Report that an item has left a peer where it waited for files."""
 
     def _screen(
         self, peer: PeerId, numbers: Sequence[int], values: Sequence[Any], faults: dict[int, TaskFault]

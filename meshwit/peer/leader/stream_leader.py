@@ -249,10 +249,6 @@ class StreamLeader(Leader):
         origin = super()._find_origin(step, peer, worker, item) if self.items.find_label(step, item) else None
         return origin and origin._replace(step=ALL_STREAMS)
 
-    def _on_recall(self, peer: PeerId, item: int, now: float) -> None:
-        note = f"run {self.shown_number(item)} waited for files on {self._name_of(peer)}; it is repeated"
-        self._notify(events.Traced(at=self.elapsed(now), text=note, line=0))
-
     def noted(self, peer: PeerId, note: str, now: float) -> list[Effect]:
         """Show the caller how a worker's environment progresses."""
         if self.state is JobState.RUNNING and peer in self._step.workers:

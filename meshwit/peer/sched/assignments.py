@@ -185,7 +185,7 @@ class Holder:
         """Put a batch at the end of its queue."""
         if not self.held:
             self.heard_at = now
-        if not self.has_results:
+        if now < self.costs.proven_at:
             self.costs.add_start(now)
         self.queue[batch.number] = self._slotless[batch.number] = batch
         self.fill_slots(now)

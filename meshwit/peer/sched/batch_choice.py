@@ -96,9 +96,9 @@ class BatchChoice:
         forecast, config = self._forecast, self._forecast.config
         if self._singly:
             return 0.0, 1
+        if not holder.rate.count and forecast.link_s(holder):
+            return float("inf"), 1
         if not forecast.rates.measured:
-            if config.send_s:
-                return float("inf"), 1
             first = forecast.pending.count // (_FIRST_BATCHES * max(1, forecast.slots))
             return float("inf"), max(1, min(first, config.batch_items_max))
         message_s = 2 * config.message_s * forecast.slots

@@ -30,6 +30,8 @@ CAUTION: Final = 0.7
 """The standard errors by which other peers count as slower. If higher, an equally fast peer gets no second round."""
 BACKLOG_S: Final = 0.25
 """The inputs that may wait for one link, in its seconds. If lower, it pauses between the leader's decisions."""
+_ERROR_MAX: Final = 0.5
+"""That of a score. A peer without one must get items too, or it would never be measured."""
 _SENT_TOGETHER_MIN: Final = 2
 _PREFETCH: Final = 200
 _PREFETCH_ROUND_TRIPS: Final = 20
@@ -127,7 +129,7 @@ class Forecast:
     def start_s(self, holder: Holder, now: float) -> float:
         """Seconds until a peer is ready."""
         since = holder.costs.starting_since
-        if not self.config.weighs_costs or (since is None and holder.has_results) or holder.is_working(now):
+        if not self.config.weighs_costs or (since is None and holder.costs.proven_at <= now) or holder.is_working(now):
             return 0.0
         return max(
             0.0 if holder is self.home else ASSUMED_START_S, 0.0 if since is None else START_RATIO * (now - since)
@@ -155,7 +157,7 @@ class Forecast:
 
     def task_s(self, holder: Holder, work: float) -> float:
         """Seconds that further work would take on a peer, on the late side."""
-        caution = 0.0 if self.home in (None, holder) else CAUTION * self.rates.error_of(holder.rate)
+        caution = 0.0 if self.home in (None, holder) else CAUTION * min(_ERROR_MAX, self.rates.error_of(holder.rate))
         return work * self.work_pace_s(holder) * math.exp(caution)
 
     # --- slots and links ----------------------------------------------------------------------------------------
@@ -184,7 +186,7 @@ class Forecast:
 
     def prefetches(self, holder: Holder) -> bool:
         """True if tasks are so short that waiting for the next costs more than placing it early."""
-        if not holder.has_results and self.home is not None and len(self.holders) > 1:
+        if not holder.rate.count and self.config.weighs_costs and len(self.holders) > 1:
             return False  # the items that wait for a slot let other peers warm up
         if not self.rates.measured or not self.pending.count:
             return True
@@ -195,8 +197,10 @@ class Forecast:
         """Remaining seconds of a batch, without batches that wait before it."""
         holder, waiting_s = batch.owner, max(0.0, self.inputs_at(batch, now) - now)
         pace = self.work_pace_s(holder)
-        if not batch.started or not self.rates.measured:
+        if not batch.started:
             return waiting_s + batch.left_work * pace
+        if not self.rates.measured:
+            return waiting_s + max(batch.left_work * pace, now - batch.since)
         elapsed = max(0.0, now - batch.since - batch.stall.waited_s)
         if batch.left == 1:
             return waiting_s + max(0.0, self.rates.expected_s(holder.rate, batch.left_work, elapsed) - elapsed)

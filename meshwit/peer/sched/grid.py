@@ -336,6 +336,7 @@ class GridScheduler:
         effects: list[Effect] = []
         if len(items) and (batch := self.assignments.run_of(items[0], peer)):
             learn_costs(self._forecast, batch, seconds, costs, now)
+        holder.costs.add_result(now)
         fresh = self._reports.settle(holder, items, ItemState.FINISHED, now, effects)
         if len(fresh) == len(items):
             taken: Sequence[float] = seconds
@@ -367,6 +368,7 @@ class GridScheduler:
         if holder is None or self._done:
             return []
         self._note_activity(holder, now)
+        holder.costs.add_result(now)
         effects: list[Effect] = []
         if again:
             self._reports.put_back(holder, items, now)
@@ -386,6 +388,7 @@ class GridScheduler:
         if holder is None or self._done:
             return []
         self._note_activity(holder, now)
+        holder.costs.add_result(now)
         self._reports.put_back(holder, items, now)
         effects: list[Effect] = []
         for item in items:

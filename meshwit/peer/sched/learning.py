@@ -55,7 +55,6 @@ def has_only_first_tasks(holder: Holder) -> bool:
 def learn_costs(forecast: Forecast, batch: GivenBatch, seconds: Sequence[float], costs: TaskCosts, now: float) -> None:
     """Measure the costs of a peer by a report on one of its batches. Call this before the items are settled."""
     holder = batch.owner
-    holder.costs.add_result(now)
     if holder is forecast.home or is_outsider(holder.peer):  # a lender's results are held back for verification
         return
     link_s, is_first = costs.stalled_s / len(seconds) / batch.sharers, not batch.started_at >= holder.costs.proven_at

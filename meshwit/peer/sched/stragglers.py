@@ -3,8 +3,8 @@ silent peer.
 
 - **Take-back.** Items that have not begun are asked back if the forecast says that a peer with room would end them
   sooner. Only the worker knows whether an item has really begun, and returns it only if not. So nothing runs twice.
-- **Stalls.** A worker reports a command that mostly waits for files. It starts again on the caller's device if it would
-  otherwise end after all other items.
+- **Stalls.** A worker reports a command that mostly waits for files. It starts again elsewhere if it would end
+  after all pending items, or if an idle slot would end it sooner.
 - **Backup tasks.** An idle peer runs a second copy of the task that would end last, if it is expected to end earlier
   there (Dean and Ghemawat, MapReduce, 2004, section 3.6; with unknown lengths and speeds, replication: Cirne,
   Brasileiro, Paranhos et al. 2007). There is at most one copy, on the fastest idle peer, chosen by expected ends as in
@@ -236,10 +236,11 @@ class Stragglers:
         forecast.update_totals(now)
         working_s = forecast.task_s(holder, work) + forecast.return_s(holder)
         end = forecast.inputs_at(batch, now) + working_s
-        # A start-up goes on in the background, unless a slot would be idle before the next report.
-        if batch.stall.is_startup and (forecast.pending.count or not self._has_free_slot(batch, now)):
-            end = now + working_s
-        if forecast.needed(holder, end, now, more=1):
+        if forecast.pending.count:
+            end = now + working_s if batch.stall.is_startup else end  # that goes on in the background
+            if forecast.needed(holder, end, now, more=1):
+                return None
+        elif not self._has_free_slot(batch, now):
             return None
         # Each further attempt repeats what the command does besides writing files, so the third is at home.
         is_repeat = self._assignments.batch_reason[batch.number] == Reason.RECALLED
@@ -252,6 +253,7 @@ class Stragglers:
         return taker if sooner < end else None
 
     def _has_free_slot(self, stalled: GivenBatch, now: float) -> bool:
+        """True if a slot that could take a stalled task is idle, or would be before the next report."""
         takers = (each for each in self._forecast.working() if self._can_take(each, stalled, now))
         return any(self._forecast.free_at(each, now)[0] <= stalled.stalled_until for each in takers)
 

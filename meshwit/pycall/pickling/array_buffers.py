@@ -26,6 +26,8 @@ VIEWED_BYTES_MIN: Final = 1024 * 1024
 class SharedMemory(Protocol):
     """What is needed of `Segments`."""
 
+    @property
+    def folder(self) -> Path: ...
     def spare_room(self, size: int) -> memoryview | None: ...
     def map_privately(self, buffer: memoryview) -> memoryview | None: ...
     def locate(self, buffer: memoryview) -> tuple[Path, int] | None: ...
@@ -39,6 +41,11 @@ if hasattr(os, "register_at_fork"):
 def register_memory(memory: SharedMemory) -> None:
     """Use this memory for as long as it exists."""
     _memories[:] = [*map(weakref.ref, _list_memories()), weakref.ref(memory)]
+
+
+def list_memory_folders() -> list[Path]:
+    """The folders whose files hold received buffers. Opening those is no access to a user's file."""
+    return [memory.folder for memory in _list_memories()]
 
 
 def wrap_buffer(buffer: Any) -> Any:

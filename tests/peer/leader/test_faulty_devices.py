@@ -28,9 +28,9 @@ def run_with_faulty_peers(
 
 
 def test_faulty_device_is_bypassed_and_named():
-    job = LeaderHarness(grid(40, strategy="Queued"), workers=THREE)
+    job = LeaderHarness(grid(1000, strategy="Queued"), workers=THREE)
     run_with_faulty_peers(job, {"den": "ModuleNotFoundError: No module named 'cv2'"})
-    assert job.variables == {"ys": [2 * number for number in range(40)]}
+    assert job.variables == {"ys": [2 * number for number in range(1000)]}
     (reported,) = [each for each in job.events_of(events.PeersLeftOut) if "den" in each.peers]
     assert "No module named 'cv2'" in reported.peers["den"]
     failed = job.events_of(events.ItemFailed)

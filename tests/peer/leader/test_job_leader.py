@@ -345,13 +345,13 @@ def test_calls_outrank_step_tasks():
 
 @pytest.mark.parametrize("strategy", ["Adaptive", "Queued"])
 def test_one_at_a_time_gives_a_peer_work_for_one_slot(strategy):
-    """One item runs and one waits, however many slots the peer has."""
+    """One item runs, however many slots the peer has."""
     job = LeaderHarness(grid(40, strategy=strategy, CanRunInParallelOnClient=False), workers={"here": 4, "den": 8})
-    assert [len(job.holds(name)) for name in ("here", "den")] == [2, 2]
+    assert [len(job.holds(name)) for name in ("here", "den")] == [1, 1]
     assert job.prepared[1].settings.one_at_a_time
     job.joins("den", 3)
     job.apply(job.leader.granted(1, HERE, 2, 0.0))
-    assert [len(job.holds(name)) for name in ("here", "den")] == [2, 2]
+    assert [len(job.holds(name)) for name in ("here", "den")] == [1, 1]
     assert job.works().variables == {"ys": [2 * number for number in range(40)]}
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 from typing import Any
 
+import msgspec
 import pytest
 
 from meshwit import events
@@ -404,7 +405,7 @@ def test_reports_from_unassigned_peer_are_ignored():
 def test_batches_of_large_items_are_short(size, most):
     estimates = ActivityEstimates(Registry(()), Codec(), ItemDurations(), lambda _: frozenset())
     task = item_call(OFFER, "Lab.Double")
-    workers = [peer("a", slots=1)]
+    workers = [msgspec.structs.replace(peer("a", slots=1), home=True)]
     leader = StreamLeader(task, OFFER, StepSettings(), workers=workers, numbers=itertools.count(1), estimates=estimates)
     effects = leader.start(0.0) + leader.append([bytes(size)] * 1000, 0.0)
     assert max(len(each.numbers) for each in effects if isinstance(each, Assign)) == most

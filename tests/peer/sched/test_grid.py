@@ -16,10 +16,11 @@ from tests.peer.sched.grid_builder import GridHarness
 A, B = PeerId("a"), PeerId("b")
 
 
-def test_start_prefetches_one_item_per_slot():
+def test_a_peer_gets_a_waiting_batch_once_it_has_a_result():
     grid = GridHarness(100).join(a=1.0, b=1.0).start()
-    assert len(grid.items("a")) == len(grid.items("b")) == 2
-    assert not set(grid.items("a")) & set(grid.items("b"))
+    assert (grid.items("a"), grid.items("b")) == ([0], [1])
+    grid.begins("a").at(0.1).ends("a", 0.1)
+    assert grid.items("a") == [0, 2, 3]
 
 
 def test_nothing_is_given_before_the_start():
@@ -45,7 +46,7 @@ def test_longest_estimated_items_go_first():
 def test_slow_peer_gets_no_item_that_delays_end():
     grid = GridHarness(4).join(fast=100.0, slow=1.0).start()
     assert grid.items("slow") == []
-    assert grid.items("fast") == [0, 1]
+    assert grid.items("fast") == [0]
 
 
 def test_small_tasks_come_in_batches():
@@ -417,7 +418,7 @@ def test_only_observed_rates_are_reported():
 
 
 def test_few_uneven_items_are_weak_evidence():
-    grid = GridHarness(100).join(a=1.0, b=1.0).start().begins("a").begins("b")
+    grid = GridHarness(100, singly=True).join(a=1.0, b=1.0).start().begins("a").begins("b")
     for turn in range(1, 4):
         grid.at(turn * 10.0).ends("a", 0.001 * 10**turn).ends("b", 0.1 * 10**turn)
     seen = grid.scheduler.seen()

@@ -70,8 +70,8 @@ from meshwit.workspace.file_view.queries import (
     describe_failure,
 )
 from meshwit.workspace.file_view.sent_software import StandInFiles
-from meshwit.workspace.file_view.view_variables import select_shared
 from meshwit.workspace.file_view.stalls import find_interval_s
+from meshwit.workspace.file_view.view_variables import select_shared
 from meshwit.workspace.observations import ViewFaultKind
 from meshwit.workspace.path_kinds import PathRoots, find_roots
 from meshwit.workspace.transient_contents import discard_transient
