@@ -224,9 +224,13 @@ _SUMMARIES: Final = {
     "frozen-long": "tasks of 20 s with signs of life: the fastest freezes at 30 %, against the best of who knew it",
     "woken-peer": "the fastest freezes at 30 % and wakes at 80 %",
 }
+_SEEDS: Final = {"few-lognormal": 200}
+"""Its 95th percentile of twenty seeds varies from 1.3 to 2.7."""
 SCHEDULING: Final = (
     *(
-        Scenario(f"grid-{name}", _SUMMARIES[name], _case_play(name), _figures(name), sizes=(4,), seeds=20)
+        Scenario(
+            f"grid-{name}", _SUMMARIES[name], _case_play(name), _figures(name), sizes=(4,), seeds=_SEEDS.get(name, 20)
+        )
         for name in CASES
     ),
     Scenario(

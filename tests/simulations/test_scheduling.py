@@ -14,7 +14,7 @@ from simulations.scenarios import SCENARIOS
 from simulations.scenarios.scheduling import play_case
 from simulations.scenarios.step_cases import CASES, OFFICE, best_of_equal, lower_bound
 
-HARD = {"grid-few-lognormal", "grid-lognormal", "grid-large", "grid-slow-peer"}
+HARD = {"grid-few-lognormal", "grid-lognormal", "grid-large", "grid-slow-peer", "grid-meshes"}
 """Spread much from seed to seed, or long: their targets are for many seeds."""
 EASY = sorted(name for name in SCENARIOS if name.startswith("grid-") and name not in HARD)
 
@@ -44,6 +44,12 @@ def test_a_slow_peer_does_not_make_a_step_slower():
     samples = play(Task("grid-slow-peer", 1, 5, 0.0)).samples
     assert max(samples["equal slower"]) <= 1.01
     assert max(samples["few-equal slower"]) <= 1.01
+
+
+def test_no_random_mesh_is_much_slower_than_its_caller():
+    runs = [play(Task("grid-meshes", seed, 0, 0.0)) for seed in range(12)]
+    assert [fault for played in runs for fault in played.faults] == []
+    assert max(pooled(runs)["over the caller alone"]) <= 1.25
 
 
 def test_many_peers_end_together():

@@ -86,18 +86,23 @@ class BatchAssignment:
         holders.sort(key=lambda each: forecast.start_s(each, now) + forecast.turnaround_s(each, mean_work))
         open_holders = [each for each in holders if placement.has_room(each, now)]
         effects += self._stragglers.look(open_holders, now)
-        if open_holders or self._stragglers.pairs:
-            expected = forecast.pace_s(holders[0]) * mean_work if holders else 0.0
-            runs = min(
-                (now - batch.since for each in forecast.working() for batch in each.running.values()), default=0.0
-            )
-            often = max(expected, min(runs, _RUNS_S_MAX)) / _LOOKS_PER_TASK
-            self.next_look = now + max(_LOOK_S_MIN, forecast.pass_s, often)
-        for each in forecast.working():  # time alone can give a peer room
-            if each.idle_slots and each not in open_holders:
-                wait_s = max(BACKLOG_S, forecast.link_s(each), forecast.serving_s(each)) / 2
-                self.next_look = min(self.next_look, now + max(forecast.pass_s, wait_s))
+        self.next_look = now + max(_LOOK_S_MIN, forecast.pass_s, self._find_pause_s(open_holders, mean_work, now))
         return effects
+
+    def _find_pause_s(self, open_holders: list[Holder], mean_work: float, now: float) -> float:
+        """Seconds for which no decision can change without a report; infinite if all slots are busy."""
+        forecast = self._forecast
+        pause_s = self._stragglers.find_waste_due_s(now)
+        if open_holders or self._stragglers.pairs:
+            is_known = open_holders and forecast.rates.measured
+            task_s = forecast.pace_s(open_holders[0]) * mean_work if is_known else 0.0
+            batches = (batch for each in forecast.working() for batch in each.running.values() or each.queue.values())
+            runs_s = min((now - (batch.since if batch.started else batch.given_at) for batch in batches), default=0.0)
+            pause_s = min(pause_s, max(task_s, min(runs_s, _RUNS_S_MAX)) / _LOOKS_PER_TASK)
+        for each in forecast.working():
+            if each.idle_slots and each not in open_holders:  # its link is full, or it does not pay
+                pause_s = min(pause_s, max(BACKLOG_S, forecast.link_s(each), forecast.serving_s(each)) / 2)
+        return pause_s
 
     def give(self, holder: Holder, items: Sequence[int], work: float, reason: Reason, now: float) -> Assign:
         """Assign these items to a peer, as a batch; they are no longer pending."""

@@ -96,8 +96,8 @@ class BatchChoice:
         forecast, config = self._forecast, self._forecast.config
         if self._singly:
             return 0.0, 1
-        if not holder.rate.count and forecast.link_s(holder):
-            return float("inf"), 1
+        if not holder.rate.count and (forecast.rates.measured or forecast.link_s(holder)):
+            return 0.0, 1  # it may be slow, or fail every item
         if not forecast.rates.measured:
             first = forecast.pending.count // (_FIRST_BATCHES * max(1, forecast.slots))
             return float("inf"), max(1, min(first, config.batch_items_max))

@@ -206,13 +206,13 @@ class Stragglers:
             for batch in () if is_outsider(holder.peer) else holder.batches()[: holder.slots]:
                 if not batch.is_pinned and batch.twin < 0 and batch.left == len(batch.items):
                     length_s = batch.work * forecast.work_pace_s(holder)
-                    late_s = (
-                        now
-                        - max(batch.slot_at, batch.ready_at)
-                        - (length_s if holder.has_results and batch.started else 0.0)
-                    )
+                    late_s = now - max(batch.slot_at, batch.ready_at)
+                    if not holder.has_results:
+                        late_s *= START_RATIO
+                    elif batch.started:
+                        late_s = START_RATIO * (late_s - length_s)
                     if late_s > 0:
-                        yield _Candidate(now + START_RATIO * late_s + length_s, batch, list(batch.items))
+                        yield _Candidate(now + late_s + length_s, batch, list(batch.items))
 
     def _list_waiting(self, now: float) -> Iterable[_Candidate]:
         """Waiting batches, and the second half of running ones."""
@@ -343,6 +343,13 @@ class Stragglers:
         return sum(
             min(self.run_work(copy, now), self.run_work(batches[copy.twin], now)) for copy in self.pairs.values()
         )
+
+    def find_waste_due_s(self, now: float) -> float:
+        """Seconds until the current pairs could have used up the allowed waste."""
+        if not self.pairs:
+            return math.inf
+        rate = sum(1 / self._forecast.pace_s(copy.owner) for copy in self.pairs.values())
+        return (self._bound() - self.wasted - self.minimum_waste(now)) / rate
 
     def limit_waste(self, now: float) -> list[Effect]:
         """Drop the lesser run of pairs while waste would exceed its limit."""

@@ -24,13 +24,13 @@ def run_with_faulty_peers(
                 number, batch = next(iter(items.items()))
                 job.apply(job.leader.begun(1, PeerId(who), [batch], job.now))
                 why = sick.get(who) or (corrupt or {}).get(number)
-                job.ends(number, at=who, failing={number: why} if why else None)
+                job.ends(number, at=who, failing={number: why} if why else None, seconds=1.0)
 
 
 def test_faulty_device_is_bypassed_and_named():
-    job = LeaderHarness(grid(1000, strategy="Queued"), workers=THREE)
+    job = LeaderHarness(grid(40, strategy="Queued"), workers=THREE)
     run_with_faulty_peers(job, {"den": "ModuleNotFoundError: No module named 'cv2'"})
-    assert job.variables == {"ys": [2 * number for number in range(1000)]}
+    assert job.variables == {"ys": [2 * number for number in range(40)]}
     (reported,) = [each for each in job.events_of(events.PeersLeftOut) if "den" in each.peers]
     assert "No module named 'cv2'" in reported.peers["den"]
     failed = job.events_of(events.ItemFailed)

@@ -117,6 +117,15 @@ def test_work_leaves_for_a_clearly_faster_device_or_a_free_slot(kind):
     assert play(1.0, 4, kind=kind, home=Device(slots=2), other=Device(slots=2))[1] == {"home": 2, "other": 2}
 
 
+@every_kind
+@pytest.mark.parametrize("home", [850, 620, 340, 200])
+def test_a_thousand_equal_frames_are_divided_by_score(home, kind):
+    names = {score: "home" if score == home else str(score) for score in (850, 620, 340, 200)}
+    devices = {name: Device(score, start_s=0.3, bytes_per_s=110e6) for score, name in names.items()}
+    done_by = play(1000.0, 1000, kind=kind, sizes=(1e5, 1e6), **devices)[1]
+    assert [done_by[name] / 10 for name in names.values()] == pytest.approx([42, 31, 17, 10], abs=1)
+
+
 def test_a_slow_device_works_although_the_caller_sends_few_items_at_a_time():
     assert play(1.0, 600, window=4, other=Device(0.2))[0] <= 1.02 * 500
 
