@@ -156,7 +156,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         is_unguarded: it ran in a view on another device that does not notice connections to `localhost`.
         is_borrowed: it comes from a lender, and was not itself recomputed. The job's leader sets this.
         stalled_s: the part of `seconds` in which its view waited for files.
-        moved_bytes: of the files that its view has fetched from the caller's device, or returns to it.
+        moved_bytes: of the inputs that its view has fetched from the caller's device, and of its outputs.
         system: its device's value of `os`.
         answering_s: the part of `seconds` in which its view was computing answers for it.
         handling_s: the CPU time that its device has taken for its files before and after those `seconds`.

@@ -229,7 +229,8 @@ class _KeptView:
             changes, observed, read_blocks, *_ = view.finish(_choose_packer(program, job.caller), has_processes=False)
         if view.software is not None:
             stalled_s += view.software.use.stalled_s
-            fetched_bytes += view.software.use.fetched_bytes
+        elif job.runs == 1:  # they include its software, which later runs find here
+            fetched_bytes = 0
         may_repeat = not (program.request.is_final or program.request.attachment)  # its caller waits no longer
         if reply.timed_out and may_repeat and not observed.fault and stalled_s > STALLED_SHARE_MAX * reply.seconds:
             changes, observed.fault = {}, ViewFault(ViewFaultKind.SERVING, "timed out, after waiting for files")

@@ -263,6 +263,32 @@ def test_an_idle_caller_takes_back_a_run_from_a_slow_link():
 
 
 @long
+@pytest.mark.parametrize("options", ["", "--detach"])
+def test_the_leader_of_a_script_takes_back_a_run_from_a_slow_link(options):
+    with desk_of(2, "--slots", "1") as desk:
+        start_worker_process(desk)
+        (shell := desk.shell("work"))("head -c 60M /dev/urandom > big")
+        run = 'Program.Run("sleep 2; cksum < $(echo bi)g > {}.out", i).exit_code'
+        (shell.folder / "job.wit").write_text(f"Job:Main() {{ Trace(Grid.ForEach(i in [1, 2, 3]) => {run}); }}")
+        desk.caller.host.run(shlex.split("tc qdisc replace dev eth0 root tbf rate 8mbit burst 32kb latency 200ms"))
+        done = shell(f"meshwit run --standbys 0 {options} job.wit")
+        wait_for(lambda: all(job["state"] == "completed" for job in desk.caller.get("jobs")), "the job's end")
+        assert shell("cat 1.out 2.out 3.out").stdout == shell("cksum < big").stdout * 3
+        assert options or "waited for files" in done.stderr
+
+
+@long
+def test_the_transfers_of_one_command_do_not_idle_a_device_for_another():
+    with desk_of(2, "--slots", "1") as desk:
+        desk.caller.host.run(shlex.split("tc qdisc replace dev eth0 root tbf rate 50mbit burst 32kb latency 200ms"))
+        shell = desk.shell("work")
+        for name in "ab":
+            shell(f"for n in {{1..20}}; do head -c 4M /dev/urandom > {name}$n.in; done")
+            shell(f"each 'sleep 0.2; cat {{}} > {{.}}.out' ::: {name}*.in")
+        assert "2 on d1" in shell("each 'sleep 4; : {}' ::: 1 2 3 4").stderr
+
+
+@long
 def test_a_busy_caller_and_a_timeout_take_nothing_back_from_a_slow_link():
     with desk_of(2, "--slots", "1") as desk:
         slow = "tbf rate 16mbit burst 32kb latency 200ms"

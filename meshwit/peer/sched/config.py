@@ -21,7 +21,7 @@ LINK_BYTES_PER_S: Final = 100e6
 """The speed of a local link until a step has measured it."""
 SLOW_LINK_BYTES_PER_S: Final = 5e6
 """That of weak Wi-Fi. Until a link is measured, no more is sent than this could carry."""
-SERVED_BYTES_PER_S: Final = 250e6
+SERVED_BYTES_PER_S: Final = 125e6
 """What one core of the caller's device can read, encrypt and send, or receive and store."""
 
 

@@ -1,7 +1,7 @@
 """Turns the reports of peers into the terms of the forecast, and drops measurements that no longer hold.
 
-The first task of each slot also starts a process and loads software, so it says little about the link or the serving,
-and its length is only an upper bound. And a peer that seems too slow to get an item can never correct that, so what was
+The first task of each slot also starts a process and loads software, so it says little about the link, and its
+length is only an upper bound. And a peer that seems too slow to get an item can never correct that, so what was
 measured of an idle peer expires.
 """
 
@@ -61,10 +61,9 @@ def learn_costs(forecast: Forecast, batch: GivenBatch, seconds: Sequence[float],
     batch.stall, batch.stalled_until = NO_STALL, -math.inf
     if not forecast.config.item_bytes and (not is_first or link_s < forecast.link_s(holder)):
         holder.costs.add_link(_bound_link_s(forecast, holder, link_s))
-    if not is_first:
-        holder.costs.add_serving(costs.serving_s / len(seconds))
-        if len(seconds) == len(batch.items):
-            holder.costs.add_return(now - batch.since - sum(seconds) - forecast.round_trip_s(holder))
+    holder.costs.add_serving(costs.serving_s / len(seconds))
+    if not is_first and len(seconds) == len(batch.items):
+        holder.costs.add_return(now - batch.since - sum(seconds) - forecast.round_trip_s(holder))
 
 
 def learn_begin(forecast: Forecast, batch: GivenBatch, now: float) -> None:
@@ -133,7 +132,8 @@ def expire_measurements(forecast: Forecast, item_work: float, now: float, *, is_
             continue
         # All peers are served by one device.
         cost_s = max(forecast.turnaround_s(holder, item_work), forecast.serving_s(holder) * forecast.slots)
-        patience = (0.0 if is_new_round else 1.0) if has_only_first_tasks(holder) else EXPIRY_RATIO
+        is_doubtful = has_only_first_tasks(holder) and forecast.pays(holder, now)
+        patience = (0.0 if is_new_round else 1.0) if is_doubtful else EXPIRY_RATIO
         is_passed_over = any(other.costs.active_at > holder.costs.active_at for other in forecast.working())
         if is_passed_over and now - holder.costs.active_at >= patience * cost_s:
             forecast.rates.forget_samples(holder.rate)

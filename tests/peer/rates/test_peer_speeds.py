@@ -7,7 +7,15 @@ import math
 import pytest
 
 from meshwit.model.ids import PeerId
-from meshwit.peer.rates.peer_speeds import BENCHMARK_ERROR, NOTHING_ERROR, SCORE_ERROR, SEEN_ERROR, SEEN_MAX, PeerSpeeds
+from meshwit.peer.rates.peer_speeds import (
+    BENCHMARK_ERROR,
+    NOTHING_ERROR,
+    SCORE_ERROR,
+    SEEN_ERROR,
+    SEEN_MAX,
+    PeerSpeeds,
+    name_program,
+)
 from meshwit.peer.sched.rate_model import ObservedPace
 
 A, B, C, D = (PeerId(name) for name in "abcd")
@@ -212,3 +220,18 @@ def test_slow_estimate_of_unused_device_decays():
         speeds.distrust(WORK, [B])
         ratios.append(ratio(speeds, A, B))
     assert ratios == sorted(ratios, reverse=True) and ratios[0] > 8 and ratios[-1] == pytest.approx(1)
+
+
+@pytest.mark.parametrize(("activity", "is_stored"), [("Program.Execute", True), ("Python.CallPickled", False)])
+def test_each_program_has_speeds_of_its_own(activity, is_stored):
+    speeds, one, other = PeerSpeeds(), name_program(activity, "sed"), name_program(activity, "sleep")
+    for peer, per_s in ("a", 2.0), ("b", 1.0):
+        speeds.report(peer, benchmarks={activity: per_s})
+    speeds.learn(one, {"a": ObservedPace(1.0, 1e4), "b": ObservedPace(10.0, 1e4)})
+
+    def ratio(known, name):
+        return known.prior("a", name).per_s / known.prior("b", name).per_s
+
+    assert ratio(speeds, one) < 0.3 and ratio(speeds, other) == pytest.approx(2.0)
+    assert (ratio(PeerSpeeds(speeds.seen), one) < 0.3) == is_stored
+    assert not any("sed" in key for key in speeds.seen)

@@ -184,16 +184,17 @@ def test_a_command_starts_again_at_most_twice():
 @pytest.mark.parametrize(("task_s", "is_used"), [(0.1, False), (0.5, True)])
 def test_a_device_is_not_used_if_serving_it_costs_more_than_its_tasks(task_s, is_used, kind):
     """Serving an item takes 0.2 s."""
-    done = play(task_s, 300, kind=kind, sizes=(5e7, 0), other=Device())[1]["other"]
+    done = play(task_s, 300, kind=kind, sizes=(2.5e7, 0), other=Device())[1]["other"]
     assert done > 40 if is_used else done < 15
 
 
 @pytest.mark.parametrize(("count", "slots"), [(5, 1), (1, 5)])
 def test_many_costly_devices_neither_stall_a_job_nor_get_its_items(count, slots):
     others = {f"d{number}": Device(2.0, slots) for number in range(count)}
-    assert play(0.1, 500, kind=Kind.COMMAND, rounds=2, window=384, sizes=(5e7, 0), **others)[1]["home"] > 900
+    assert play(0.1, 500, kind=Kind.COMMAND, rounds=2, window=384, sizes=(2.5e7, 0), **others)[1]["home"] > 900
 
 
 def test_a_costly_device_is_used_again_when_the_files_get_smaller():
-    run = make_run(0.1, 550, kind=Kind.COMMAND, sizes=(5e7, 0), other=Device())
-    assert change_later(run, 5.0, lambda: setattr(run.job, "input_bytes", 0.0)) > 200
+    """It is idle for twenty of its tasks, or 180 of the caller's, and then has half of the 320 that are left."""
+    run = make_run(0.1, 550, kind=Kind.COMMAND, sizes=(2.5e7, 0), other=Device())
+    assert change_later(run, 5.0, lambda: setattr(run.job, "input_bytes", 0.0)) >= 160

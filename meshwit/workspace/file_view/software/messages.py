@@ -107,7 +107,6 @@ class SoftwareUse(msgspec.Struct, frozen=True, tag=4):
     """What a task has cost and left; see `RemoteFiles` for the figures."""
 
     stalled_s: float = 0.0
-    fetched_bytes: int = 0
     bytecode: list[WrittenBytecode] = []
 
 

@@ -48,14 +48,14 @@ class SharingView:
     """The view of one slot, as a mount knows it. Raises OSError if its process has ended.
 
     Attributes:
-        began, waits, fetched_bytes: of its current task; see `RemoteFiles`.
+        began, waits: of its current task; see `RemoteFiles`.
         is_active: it has begun a task or made a request since it last finished one.
     """
 
     def __init__(self, request: JoinMount, notices: socket.socket) -> None:
         self.folders, self.namespace = request.folders, _identify_namespace(request.process)
         self.task, self.link = request.task, None if request.task.access is None else PeerLink(request.task.access)
-        self.began, self.waits, self.fetched_bytes = 0.0, TaskWaits(), 0
+        self.began, self.waits = 0.0, TaskWaits()
         self.is_active = True
         self.bytecode: list[ViewNode] = []
         self._notices = notices
@@ -67,7 +67,7 @@ class SharingView:
             self.link.close()
             self.link = PeerLink(task.access)
         self.task, self.is_active = task, True
-        self.began, self.waits, self.fetched_bytes = time.monotonic(), TaskWaits(task.process), 0
+        self.began, self.waits = time.monotonic(), TaskWaits(task.process)
 
     def notify(self, notice: TaskNotice) -> None:
         """Return once a notice has taken effect."""
@@ -194,7 +194,7 @@ class SoftwareMount:
         if unsettled:
             with self._holder_lock:
                 self._holder.examine(sorted(unsettled))
-        return SoftwareUse(view.waits.stalled_s, view.fetched_bytes, bytecode)
+        return SoftwareUse(view.waits.stalled_s, bytecode)
 
     def leave(self, view: SharingView) -> None:
         """Forget a view."""
@@ -222,7 +222,6 @@ class SoftwareMount:
     def end_request(self) -> None:
         """Charge the waiting to all tasks of the job, since they wait for the same pages, and release the lock."""
         if isinstance(source := self._source, RemoteFiles) and (served := self._served):
-            served.fetched_bytes += source.fetched_bytes
             if waited_s := source.waits.stalled_s - self._stalled_s:
                 for view in self.views.values():
                     if view.task.job == served.task.job and view.waits is not source.waits:
@@ -235,7 +234,7 @@ class SoftwareMount:
         if isinstance(source := self._source, RemoteFiles) and view and view.link:
             # Only the task that is waiting could be ended by the answer to a report.
             source.link, source.waits = view.link, view.waits if view is self._requester else TaskWaits()
-            source.began, source.fetched_bytes, self._stalled_s = view.began, 0, source.waits.stalled_s
+            source.began, self._stalled_s = view.began, source.waits.stalled_s
 
     def _list_concerned(self) -> Iterable[SharingView]:
         """A program with a mount namespace of its own, such as a sandbox, could belong to any task."""
