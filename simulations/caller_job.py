@@ -185,6 +185,7 @@ class _Worker:
             if batch.attempt != attempt:  # a real task waits for the answer
                 return
             if self.run.report_stall(self, item, Stall(waited_s, is_startup, find_interval_s(waited_s))):
+                self.run.tell(self, self.run.scheduler.finished, [], [])  # the leader ignores this attempt
                 self._end_early(batch)
             else:
                 self._watch_stall(batch, length_s, waited_s, is_startup=is_startup)

@@ -61,7 +61,7 @@ class StepSlots:
         self._scheduled: dict[int, StepClaim] = {}
         self._here: set[StepClaim] = set()
         self._seconds: defaultdict[Hashable, deque[float]] = defaultdict(lambda: deque(maxlen=SAMPLES))
-        self._claims_peak = 0
+        self._started_here_at, self._claims_peak = 0.0, 0
         config, now = SchedulerConfig(beats=True, silence_min_s=math.inf), time.monotonic()
         self._scheduler = GridScheduler("Adaptive", 0, complete=False, config=config, once=True)
         self._scheduler.peer_joined(_HERE, here, RatePrior(1.0), now, is_home=True)
@@ -105,7 +105,9 @@ class StepSlots:
 
     def _grant(self) -> None:
         now, scheduler = time.monotonic(), self._scheduler
-        movable = [claim for claim in self._staying if claim.may_leave and not self._is_short(claim)]
+        # Steps that were taken to be short are not, if they keep others waiting.
+        movable = [claim for claim in self._staying if claim.may_leave]
+        movable = [claim for claim in movable if not self._is_short(claim) or now - self._started_here_at > RECHECK_S]
         self._staying = [claim for claim in self._staying if claim not in movable]
         for number, claim in enumerate(movable, start=len(scheduler.assignments.states)):
             claim.item, self._scheduled[number] = number, claim
@@ -145,5 +147,5 @@ class StepSlots:
 
     def _start_here(self, claim: StepClaim) -> None:
         self._here.add(claim)
-        claim.since = time.monotonic()
+        claim.since = self._started_here_at = time.monotonic()
         claim.granted.set()

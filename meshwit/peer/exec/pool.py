@@ -313,11 +313,6 @@ class WorkerPool:
         return self._core.wants_more()
 
     @property
-    def free_slots(self) -> int:
-        """Number of slots without work."""
-        return self._core.free_slots()
-
-    @property
     def running_count(self) -> int:
         """Number of slots that run a task."""
         return self._core.running_count()

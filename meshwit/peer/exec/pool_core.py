@@ -126,11 +126,6 @@ class PoolCore:
         held = sum(self._count_wanted(slot) for slot in self._slots)
         return max(0, 2 * self.size - held - len(self._pool.pending))
 
-    def free_slots(self) -> int:
-        """Number of slots without work, not counting those for which a batch is already waiting."""
-        idle = sum(slot.running is None for slot in self._slots)
-        return max(0, idle - len(self._pool.pending))
-
     def running(self, slot_index: int) -> RunRecord | None:
         """The run that the worker process of a slot works on."""
         return self._slots[slot_index].running

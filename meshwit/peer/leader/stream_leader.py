@@ -260,11 +260,6 @@ class StreamLeader(Leader):
         self._notify(events.Printed(self._step.activity, None, -1, text, name, stderr=True, at=now - self._started))
 
     @property
-    def waiting(self) -> int:
-        """Count of items that no worker has."""
-        return len(self._queue) + self._step.scheduler.pending_count
-
-    @property
     def in_flight(self) -> int:
         """Count of items that the scheduler knows and that have no outcome."""
         return self._step.total - self._step.done

@@ -14,7 +14,7 @@ from meshwit.peer.sched.assignments import GivenBatch, Holder, Reason, StepAssig
 from meshwit.peer.sched.batch_choice import BatchChoice
 from meshwit.peer.sched.effects import Assign, Effect
 from meshwit.peer.sched.forecast import BACKLOG_S, Forecast
-from meshwit.peer.sched.learning import expire_measurements
+from meshwit.peer.sched.learning import expire_measurements, learn_quiet_tasks
 from meshwit.peer.sched.locality_choice import LocalityChoice
 from meshwit.peer.sched.stragglers import Stragglers
 
@@ -70,6 +70,9 @@ class BatchAssignment:
         """
         forecast, placement = self._forecast, self._choice
         expire_measurements(forecast, mean_work, now)
+        for holder in forecast.working():
+            if holder.idle_slots and forecast.link_s(holder):
+                learn_quiet_tasks(forecast, holder, now)
         forecast.update_totals(now, force=True)
         self._looked_at = now
         self.next_look = float("inf")
@@ -99,8 +102,8 @@ class BatchAssignment:
             batches = (batch for each in forecast.working() for batch in each.running.values() or each.queue.values())
             runs_s = min((now - (batch.since if batch.started else batch.given_at) for batch in batches), default=0.0)
             pause_s = min(pause_s, max(task_s, min(runs_s, _RUNS_S_MAX)) / _LOOKS_PER_TASK)
-        for each in forecast.working():
-            if each.idle_slots and each not in open_holders:  # its link is full, or it does not pay
+        for each in set(forecast.working()).difference(open_holders):
+            if each.idle_slots:  # its link is full, or it does not pay
                 pause_s = min(pause_s, max(BACKLOG_S, forecast.link_s(each), forecast.serving_s(each)) / 2)
         return pause_s
 

@@ -222,7 +222,7 @@ class Forecast:
 
     def queued_ends(self, holder: Holder, now: float) -> list[tuple[float, GivenBatch]]:
         """Expected end of each waiting batch, in order."""
-        if not (times := self._list_slot_times(holder, now)):
+        if not holder.queue or not (times := self._list_slot_times(holder, now)):
             return [(math.inf, batch) for batch in holder.queue.values()]
         late_s = self.start_s(holder, now) + self.return_s(holder)
         ends = self._run_queue(holder, times, now)

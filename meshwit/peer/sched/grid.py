@@ -334,9 +334,10 @@ class GridScheduler:
             return []
         self._note_activity(holder, now)
         effects: list[Effect] = []
-        if len(items) and (batch := self.assignments.run_of(items[0], peer)):
-            learn_costs(self._forecast, batch, seconds, costs, now)
-        holder.costs.add_result(now)
+        if len(items):  # a report is empty if it only shows the end of a recall
+            if batch := self.assignments.run_of(items[0], peer):
+                learn_costs(self._forecast, batch, seconds, costs, now)
+            holder.costs.add_result(now)
         fresh = self._reports.settle(holder, items, ItemState.FINISHED, now, effects)
         if len(fresh) == len(items):
             taken: Sequence[float] = seconds

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from meshwit.model.outsiders import is_outsider
 from meshwit.peer.sched.assignments import GivenBatch, Holder
-from meshwit.peer.sched.forecast import Forecast
+from meshwit.peer.sched.forecast import BACKLOG_S, Forecast
 from meshwit.peer.sched.peer_costs import NO_STALL, Stall
 
 EXPIRY_RATIO: Final = 20.0
@@ -80,12 +80,23 @@ def learn_begin(forecast: Forecast, batch: GivenBatch, now: float) -> None:
 def learn_stall(forecast: Forecast, batch: GivenBatch, stall: Stall, now: float) -> None:
     """Note that the running task of a batch is waiting for files. It counts as waiting until a report is missed."""
     holder = batch.owner
+    waited_s = min(stall.waited_s, now - batch.given_at)  # a worker's figures may be anything
+    stall = Stall(waited_s, stall.is_startup, min(stall.interval_s, waited_s))
     batch.stall, holder.free_at = stall, None
     batch.stalled_until = now + _REPORT_SLACK * stall.interval_s
     if stall.is_startup:
         holder.costs.add_start(now - stall.waited_s)
     else:
         _learn_least_wait(forecast, batch, stall.waited_s, now)
+
+
+def learn_quiet_tasks(forecast: Forecast, holder: Holder, now: float) -> None:
+    """Bound the link of a peer without results by its tasks that would have reported a stall by now, and have not."""
+    batches = holder.running.values()
+    if holder.has_results or forecast.config.item_bytes or any(batch.stall is not NO_STALL for batch in batches):
+        return
+    if quiet := sum(now - batch.started_at > 2 * BACKLOG_S for batch in batches):
+        holder.costs.link_s = min(forecast.link_s(holder), BACKLOG_S / quiet / 2)
 
 
 def learn_return(forecast: Forecast, batch: GivenBatch, now: float) -> None:
@@ -126,6 +137,7 @@ def expire_measurements(forecast: Forecast, item_work: float, now: float, *, is_
     Args:
         is_new_round: the caller has sent more items after it had all results. One that loops repays a try at once.
     """
+    latest = max((holder.costs.active_at for holder in forecast.working()), default=now)
     for holder in forecast.working():
         is_measured = holder.rate.count or holder.costs.link_s
         if holder.held or not is_measured or is_outsider(holder.peer) or not forecast.rates.measured:
@@ -134,7 +146,6 @@ def expire_measurements(forecast: Forecast, item_work: float, now: float, *, is_
         cost_s = max(forecast.turnaround_s(holder, item_work), forecast.serving_s(holder) * forecast.slots)
         is_doubtful = has_only_first_tasks(holder) and forecast.pays(holder, now)
         patience = (0.0 if is_new_round else 1.0) if is_doubtful else EXPIRY_RATIO
-        is_passed_over = any(other.costs.active_at > holder.costs.active_at for other in forecast.working())
-        if is_passed_over and now - holder.costs.active_at >= patience * cost_s:
+        if holder.costs.active_at < latest and now - holder.costs.active_at >= patience * cost_s:
             forecast.rates.forget_samples(holder.rate)
             holder.costs.forget()

@@ -151,11 +151,16 @@ class Stragglers:
             is_probe: they seem to have begun. Only idle slots take them, and a hung process may never answer.
         """
         forecast, takers = self._forecast, takers[:_OPENERS_MAX]
-        slots = [[time + forecast.start_s(each, now) for time in forecast.free_at(each, now)] for each in takers]
+        if not (candidates := sorted(candidates, key=lambda late: (-late.end, -late.batch.number))):
+            return []
+        starts = [forecast.start_s(each, now) for each in takers]
+        slots = [
+            [time + late for time in forecast.free_at(each, now)] for each, late in zip(takers, starts, strict=True)
+        ]
         links = [forecast.link_free_at(each, now) for each in takers]
         room = sum(each.idle_slots for each in takers) - len(self._probed) if is_probe else math.inf
         wanted, failures = [], 0
-        for end, batch, items in sorted(candidates, key=lambda late: (-late.end, -late.batch.number)):
+        for end, batch, items in candidates:
             if failures >= _FAILURES_MAX or room <= 0:
                 break
             work = forecast.pending.work_of(items)

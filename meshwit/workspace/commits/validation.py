@@ -42,7 +42,7 @@ class DiscardReason(enum.Enum):
     LOCKED = "opened a file that another program had locked"
     MEMORY = "used this device's /dev/shm"
     SERVING = "lost access to files"
-    RECALLED = "waited for files while this device was idle"
+    RECALLED = "waited for files for too long"
     NO_VIEW = "needed something that a view lacks"
     PROCESSOR = "used an instruction that another processor lacks"
     SOFTWARE = "could not use the shared software"

@@ -1,6 +1,6 @@
 """Measures how long a task waits for files, and says when to report that to the leader. Core.
 
-The leader alone decides what follows. It may answer that the task starts again on the caller's device; `remote_files`
+The leader alone decides what follows. It may answer that the task starts again on another device; `remote_files`
 then ends the attempt with the fault `RECALLED`.
 """
 

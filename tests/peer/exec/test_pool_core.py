@@ -99,9 +99,9 @@ def test_out_of_order_and_stale_results_are_ignored():
 
 def test_demand():
     pool = Dialogue(2)
-    assert (pool.core.wants_more(), pool.core.free_slots()) == (4, 2)
+    assert pool.core.wants_more() == 4
     pool.running(slots=2)
-    assert (pool.core.wants_more(), pool.core.free_slots()) == (2, 0)
+    assert pool.core.wants_more() == 2
     pool.submit(10, 1)
     pool.submit(11, 1)
     assert pool.core.wants_more() == 0

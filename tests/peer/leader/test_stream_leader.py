@@ -32,6 +32,7 @@ from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.peer.protocol.tasks import CancelItems, CloseStep, ReturnItems
 from meshwit.peer.rates.item_durations import ItemDurations
 from meshwit.peer.sched.effects import Assign
+from meshwit.peer.sched.peer_costs import Stall
 from meshwit.plugins.registry import Registry
 from tests.peer.leader.leader_harness import GIB, OFFER, peer
 
@@ -173,7 +174,6 @@ def test_in_flight_is_bounded_and_the_rest_waits_in_order(monkeypatch):
     led = StreamHarness(peer("here"))
     led.appends(*range(100))
     assert led.leader.in_flight == 10
-    assert led.leader.waiting >= 90
     led.runs(count=5)
     assert led.leader.in_flight == 10
     led.closes()
@@ -470,3 +470,19 @@ def test_an_item_that_must_run_once_survives_a_refusal():
     led.apply(led.leader.worker_joined(peer("here"), 0.0))
     led.apply(led.leader.refused(1, PeerId("other"), "lacks program.mail", 0.0))
     assert not led.outcomes and led.held["here"] == {0: 1}
+
+
+@pytest.mark.parametrize("waited_s", [0.9, 1e308])
+def test_a_stalled_run_starts_again_in_an_idle_slot_and_its_first_outcome_is_void(waited_s):
+    here, far = (msgspec.structs.replace(peer(name, slots=1), home=name == "here") for name in ("here", "far"))
+    (led := StreamHarness(here, far)).appends(1, 2)
+    (item,) = led.held["far"]
+    led.apply(led.leader.stalled(1, far.id, item, Stall(0.2, True, 0.2), 0.2))
+    assert not led.leader.is_recalled(1, far.id, item)
+    led.runs("here")
+    led.apply(led.leader.stalled(1, far.id, item, Stall(waited_s, True, 0.2), 1.0))
+    assert led.leader.is_recalled(1, far.id, item) and item in led.held["here"]
+    assert led.leader.take_recalled(1, far.id, [item]) == {item}
+    assert not led.leader.take_recalled(1, far.id, [item])
+    led.runs("here")
+    assert led.outcomes == {0: 2, 1: 4}

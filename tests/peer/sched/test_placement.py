@@ -174,6 +174,16 @@ def test_a_link_that_is_too_slow_does_not_delay_the_job(kind, sizes):
     assert play(1.0, 40, kind=kind, sizes=sizes, **devices)[0] <= 1.05 * 10
 
 
+def test_a_device_that_could_not_start_is_not_counted_on_again():
+    cold = {f"d{number}": Device(start_s=80.0) for number in range(8)}
+    (run := make_run(0.4, 30, kind=Kind.COMMAND, window=4, **cold)).play()
+    assert run.attempts.total() <= 30 + 8
+
+
+def test_many_slots_fill_quickly_if_commands_report_no_stalls():
+    assert play(5.0, 257, kind=Kind.COMMAND, other=Device(slots=256))[0] < 5 + 3
+
+
 def test_a_command_starts_again_at_most_twice():
     others = {f"d{number}": Device(slots=4, start_s=number, bytes_per_s=WI_FI) for number in range(8)}
     (run := make_run(3.0, 60, kind=Kind.COMMAND, sizes=(2e7, 0), home=Device(slots=4), **others)).play()

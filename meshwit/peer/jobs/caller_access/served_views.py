@@ -239,7 +239,7 @@ class ServedViews:
             self._leader.perform(job, job.leader.stalled(request.step, peer, request.item, stall, now))
             leader, attempt = job.leader, (request.step, peer, request.item)
             if await leader.is_recalled(*attempt) if isinstance(leader, LeaderProxy) else leader.is_recalled(*attempt):
-                raise ViewFaultError(ViewFaultKind.RECALLED, "waited for files while this device was idle")
+                raise ViewFaultError(ViewFaultKind.RECALLED, "waited for files for too long")
 
     async def _check_port(self, step: int, query: CheckPort) -> ViewAnswer:
         """Raise ViewFaultError if a connection to a port of `localhost` is meant for a service of this device.
