@@ -277,6 +277,17 @@ def test_one_idle_slot_recalls_one_of_two_stalled_runs():
 
 
 @pytest.mark.skipif(not shutil.which("make"), reason="needs make")
+def test_a_recipe_that_waits_for_files_comes_back_to_an_idle_slot():
+    with desk_of(2, "--slots", "1") as desk:
+        (shell := desk.shell("job"))("head -c 200M /dev/urandom > big")
+        (shell.folder / "Makefile").write_text("all: a b c\na b c:\n\tcksum < big > $@; sleep 2\n")
+        desk.caller.host.run(shlex.split("tc qdisc replace dev eth0 root tbf rate 20mbit burst 32kb latency 50ms"))
+        summary = shell("meshwit make -j").stderr
+        assert "3 on d0" in summary and "came back to this device" in summary
+        assert shell("cat a b c").stdout == 3 * shell("cksum < big").stdout
+
+
+@pytest.mark.skipif(not shutil.which("make"), reason="needs make")
 def test_a_recalled_recipe_is_cached():
     with desk_of(2, "--slots", "1") as desk:
         (shell := desk.shell("job"))("head -c 200M /dev/urandom > big")

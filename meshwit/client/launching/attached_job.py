@@ -169,7 +169,7 @@ class AttachedJob:
         def check_queue() -> None:
             nonlocal due, is_withdrawn
             if is_idle_here and time.monotonic() > due and is_idle_here():
-                is_withdrawn |= self._withdraw(label.number)
+                is_withdrawn |= self._withdraw(label.number, if_stalled=not relay.has_effects)
                 due = time.monotonic() + QUEUED_S
 
         if not relay.follow(future, partial(self._read_running, label.number), check_queue):
@@ -181,11 +181,12 @@ class AttachedJob:
                 self._fall_back(relay, "waited for another device while this one was idle")
         return future.result()
 
-    def _withdraw(self, number: int) -> bool:
-        """Fail a run unless it has started. Returns whether it was still waiting."""
+    def _withdraw(self, number: int, *, if_stalled: bool = False) -> bool:
+        """Fail a run that has not started, or with `if_stalled` one that waits for files. Returns whether it did."""
         peer, route = self._streams.peer, f"jobs/{self._streams.job}"
         with contextlib.suppress(PeerError):
-            if peer and peer.call(f"{route}/item-output", ItemOutput, {"number": number}).item.state == "waiting":
+            item = peer.call(f"{route}/item-output", ItemOutput, {"number": number}).item if peer else None
+            if peer and item and (item.state == "waiting" or (if_stalled and item.stalled)):
                 peer.call(f"{route}/steer-item", object, {"action": "skip", "number": number})
                 return True
         return False

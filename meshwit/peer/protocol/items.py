@@ -31,6 +31,7 @@ class ItemView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         seconds: of its latest attempt; None if unknown.
         exit_code: of a program, as a shell reports it.
         overdue: it takes much longer than all finished items.
+        stalled: its device reports that it mostly waits for files.
         actions: those that are possible now.
     """
 
@@ -45,6 +46,7 @@ class ItemView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     exit_code: int | None = None
     error: str = ""
     overdue: bool = False
+    stalled: bool = False
     actions: tuple[ItemAction, ...] = ()
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import heapq
 import math
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 from meshwit.peer.sched.assignments import GivenBatch, Holder
 from meshwit.peer.sched.config import LINK_BYTES_PER_S, SERVED_BYTES_PER_S, SLOW_LINK_BYTES_PER_S, SchedulerConfig
@@ -36,8 +36,17 @@ _SENT_TOGETHER_MIN: Final = 2
 _PREFETCH: Final = 200
 _PREFETCH_ROUND_TRIPS: Final = 20
 _SMALL_MESH_SLOTS: Final = 16
+_BUSY_MARGIN: Final = 0.25
 _SUM_S: Final = 0.01
 _PASS_S_PER_SLOT: Final = 5e-5
+
+
+class _Terms(NamedTuple):
+    """What one more item takes on a peer. `lead_s` is all of it, from a free slot to the result."""
+
+    lead_s: float
+    task_s: float
+    link_s: float
 
 
 class Forecast:
@@ -66,6 +75,10 @@ class Forecast:
         self._assumed_scale = 1.0
         self._summed_at = float("-inf")
         self._end = (float("-inf"), 0.0)
+        self._terms: dict[Holder, _Terms] = {}
+        """A large mesh reuses them until the next `update_totals`."""
+        self._busy = (-math.inf, -math.inf)
+        """When it was found that all peers together need until at least when."""
 
     @property
     def pass_s(self) -> float:
@@ -79,7 +92,7 @@ class Forecast:
     def update_totals(self, now: float, *, force: bool = False) -> None:
         """Update `slots` and `speed`, and what is assumed about items."""
         if force or now > self._summed_at + max(self.pass_s, _SUM_S):
-            self._summed_at = now
+            self._summed_at, self._terms = now, {}
             if self.pending.count and self.pending.work > 0:
                 self._item_work = self.pending.work / self.pending.count
             if not self.rates.measured:
@@ -289,18 +302,33 @@ class Forecast:
         wanted = self.pending.count + self.unsent + more
         if (self.speed - holder.slots / self.pace_s(holder)) * (end - now) < wanted * self._item_work:
             return True
-        for other in self.working():
-            if other is not holder and self.pays(other, now):
-                wanted -= self._count_items_by(other, end, now)
-            if wanted <= 0:
-                return False
-        return True
+        if self.pass_s and not more:
+            # Asking all peers for each item would take too long. Giving an item does not move the end of the step.
+            if now >= self._busy[0] + self.pass_s:
+                later = end + _BUSY_MARGIN * (end - now)
+                self._busy = now, later if not self._can_finish(wanted, later, now) else -math.inf
+            if end <= self._busy[1]:
+                return True
+        return not self._can_finish(wanted, end, now, without=holder)
+
+    def _can_finish(self, count: int, end: float, now: float, without: Holder | None = None) -> bool:
+        for holder in self.working():
+            if holder is not without:
+                count -= self._count_items_by(holder, end, now)
+            if count <= 0:
+                return True
+        return False
 
     def _count_items_by(self, holder: Holder, end: float, now: float) -> int:
         """The number of further items that a peer could finish before `end`."""
-        task_s, link_s = self.task_s(holder, self._item_work), self.link_s(holder)
-        last_begin = end - self.start_s(holder, now) - self.turnaround_s(holder, self._item_work) - 1e-9
-        count = sum(1 + int((last_begin - free) / task_s) for free in self.free_at(holder, now) if free < last_begin)
-        if count and link_s:
-            return max(0, min(count, 1 + math.floor((last_begin - self.link_free_at(holder, now)) / link_s)))
+        if (terms := self._terms.get(holder)) is None or not self.pass_s:
+            lead_s = self.start_s(holder, now) + self.turnaround_s(holder, self._item_work) + 1e-9
+            lead_s = lead_s if self.pays(holder, now) else math.inf
+            terms = self._terms[holder] = _Terms(lead_s, self.task_s(holder, self._item_work), self.link_s(holder))
+        last_begin, count = end - terms.lead_s, 0
+        for free in self.free_at(holder, now) if last_begin > now else ():
+            if free < last_begin:
+                count += 1 + int((last_begin - free) / terms.task_s)
+        if count and terms.link_s:
+            return max(0, min(count, 1 + math.floor((last_begin - self.link_free_at(holder, now)) / terms.link_s)))
         return count

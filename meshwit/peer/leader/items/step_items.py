@@ -119,6 +119,7 @@ class StepItems:
             duplicate="".join(devices[1:]),
             seconds=max(0.0, now - attempts[0].since),
             overdue=self.step.scheduler.is_overdue(attempts[0], now),
+            stalled=now < attempts[0].stalled_until,
             actions=actions,
         )
 

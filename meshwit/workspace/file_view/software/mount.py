@@ -221,11 +221,11 @@ class SoftwareMount:
 
     def end_request(self) -> None:
         """Charge the waiting to all tasks of the job, since they wait for the same pages, and release the lock."""
-        if isinstance(source := self._source, RemoteFiles) and (served := self._served):
-            if waited_s := source.waits.stalled_s - self._stalled_s:
-                for view in self.views.values():
-                    if view.task.job == served.task.job and view.waits is not source.waits:
-                        view.waits.stalled_s += waited_s
+        source, served = self._source, self._served
+        if isinstance(source, RemoteFiles) and served and (waited_s := source.waits.stalled_s - self._stalled_s):
+            for view in self.views.values():
+                if view.task.job == served.task.job and view.waits is not source.waits:
+                    view.waits.stalled_s += waited_s
         self._requester = None
         self._lock.release()
 
