@@ -1,6 +1,6 @@
 """Play scenarios in virtual time, and check whether they reach their targets.
 
-    python -m simulations                              all, within about five minutes
+    python -m simulations                              all, within about ten minutes
     python -m simulations --long                       all at full length: hours of peers, ten thousand of them
     python -m simulations killed --seeds 100           one, over the seeds 0 to 99
     python -m simulations traffic --size 10,100,1000   several sizes

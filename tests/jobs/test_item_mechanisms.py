@@ -29,7 +29,8 @@ def hang_on_b(count, **options):
         for peer in "ab":
             story.perform(story.scheduler.heard(peer, second))
         if story.asked.get("b"):
-            story.perform(story.scheduler.on_taken_back("b", story.asked.pop("b"), second))
+            unbegun = [item for item in story.asked.pop("b") if item != story.items("b")[0]]
+            story.perform(story.scheduler.on_taken_back("b", unbegun, second))
         if story.scheduler._holders["a"].running:
             story.ends("a", 1.0)
         elif story.waiting("a"):

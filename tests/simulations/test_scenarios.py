@@ -19,6 +19,7 @@ from simulations.scenarios import SCENARIOS
 from simulations.scenarios.directory import SCENARIOS as DIRECTORY
 from simulations.scenarios.failover_costs import JOB_COSTS
 from simulations.scenarios.fair_shares import FAIR_SHARES
+from simulations.scenarios.placement import PLACEMENT
 from simulations.scenarios.scheduling import SCHEDULING
 from simulations.scenarios.takeovers import TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, TAKEOVER_SPLITS
 from simulations.scenarios.worker_search import WORKER_SEARCH
@@ -50,7 +51,7 @@ SHORT = {
 
 def test_each_scenario_has_a_short_version():
     takeovers = TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, TAKEOVER_SPLITS
-    jobs = {each.name for each in (*takeovers, *JOB_COSTS, FAIR_SHARES, WORKER_SEARCH)}
+    jobs = {each.name for each in (*takeovers, *JOB_COSTS, FAIR_SHARES, WORKER_SEARCH, PLACEMENT)}
     assert set(SHORT) | set(DIRECTORY) | {each.name for each in SCHEDULING} | jobs == set(SCENARIOS)
 
 

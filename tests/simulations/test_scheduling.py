@@ -32,7 +32,7 @@ def test_run_is_independent_of_hash_seed():
 
 
 def test_unknown_durations_beat_plain_pull():
-    runs = [play(Task("grid-few-lognormal", seed, 4, 0.0)) for seed in range(12)]
+    runs = [play(Task("grid-few-lognormal", seed, 4, 0.0)) for seed in range(100)]
     samples = pooled(runs)
     assert percentile(samples["Adaptive"], 0.95) < percentile(samples["pull"], 0.95)
     assert percentile(samples["Adaptive"], 0.95) < percentile(samples["prefetch"], 0.95)

@@ -103,6 +103,7 @@ class ExaminePaths(msgspec.Struct, frozen=True, tag=1):
     """Asks for the status of paths, and of all entries of `folder` unless it has more than `entries_max`.
 
     Attributes:
+        reserves_slot: is ignored. Earlier releases set it after an answer with `is_home_idle`.
         expected: those of the `paths` that are the own files of the batch's tasks; see `path_forecast`.
         wants_contents: the answer should bring the small ones of those that will be read.
     """
@@ -110,6 +111,7 @@ class ExaminePaths(msgspec.Struct, frozen=True, tag=1):
     paths: list[bytes]
     folder: bytes = b""
     entries_max: int = 0
+    reserves_slot: bool = False
     expected: dict[bytes, ExpectedUse] = {}
     wants_contents: bool = False
 
@@ -257,6 +259,7 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
         statuses: None for an absent path, or an errno.
         is_complete: they include all entries of the folder.
         suggested: blocks that this device will probably need.
+        is_home_idle: is ignored. Earlier releases set it to let a worker give a task back by itself.
         wants_stalls: the leader answers `ReportStall`, which earlier releases do not know.
         was_queued: it had to wait behind blocks that were on their way to this device.
         has_bulk_reads: the leader answers `ReadInBulk`, which earlier releases do not know.
@@ -274,6 +277,7 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     names: FolderNames | None = None
     data: bytes = b""
     suggested: list[FileBlocks] = []
+    is_home_idle: bool = False
     wants_stalls: bool = False
     was_queued: bool = False
     has_bulk_reads: bool = False
