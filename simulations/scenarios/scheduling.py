@@ -224,7 +224,7 @@ _SUMMARIES: Final = {
     "frozen-long": "tasks of 20 s with signs of life: the fastest freezes at 30 %, against the best of who knew it",
     "woken-peer": "the fastest freezes at 30 % and wakes at 80 %",
 }
-_SEEDS: Final = {"few-lognormal": 200}
+_SEEDS: Final = {"few-lognormal": 1000}
 """Its 95th percentile of twenty seeds varies from 1.3 to 2.7."""
 SCHEDULING: Final = (
     *(
