@@ -9,7 +9,7 @@ import pytest
 
 from simulations.report import passed, pooled
 from simulations.runner import Task, play
-from simulations.scenario import percentile
+from simulations.scenario import STATISTICS, percentile
 from simulations.scenarios import SCENARIOS
 from simulations.scenarios.scheduling import play_case
 from simulations.scenarios.step_cases import CASES, OFFICE, best_of_equal, lower_bound
@@ -31,11 +31,14 @@ def test_run_is_independent_of_hash_seed():
     assert play(Task("grid-few-equal", 3, 4, 0.0, twice=True)).faults == []
 
 
-def test_unknown_durations_beat_plain_pull():
-    runs = [play(Task("grid-few-lognormal", seed, 4, 0.0)) for seed in range(100)]
-    samples = pooled(runs)
-    assert percentile(samples["Adaptive"], 0.95) < percentile(samples["pull"], 0.95)
-    assert percentile(samples["Adaptive"], 0.95) < percentile(samples["prefetch"], 0.95)
+@pytest.mark.parametrize(
+    ("seeds", "statistic"), [(100, "mean"), pytest.param(1000, "p95", marks=pytest.mark.long)], ids=["mean", "tail"]
+)
+def test_unknown_durations_beat_plain_pull(seeds, statistic):
+    """The tail is a matter of luck in fewer seeds."""
+    samples = pooled([play(Task("grid-few-lognormal", seed, 4, 0.0)) for seed in range(seeds)])
+    adaptive, *plain = (STATISTICS[statistic](samples[name]) for name in ("Adaptive", "pull", "prefetch"))
+    assert adaptive < min(plain)
     assert percentile(samples["wasted"], 0.95) <= 0.06
     assert sum(samples["finished tasks given again"]) == 0
 
