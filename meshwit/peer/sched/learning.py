@@ -8,6 +8,7 @@ measured of an idle peer expires.
 from __future__ import annotations
 
 import math
+import operator
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -124,7 +125,7 @@ def learn_pace(forecast: Forecast, holder: Holder, seconds: Sequence[float], wor
     """Measure the pace of a peer by how long finished tasks have worked."""
     rates = forecast.rates
     if has_only_first_tasks(holder) and holder.rate.count:
-        slowest_s = max(seconds) if works is None else max(map(float.__truediv__, map(float, seconds), works))
+        slowest_s = max(seconds) if works is None else max(map(operator.truediv, seconds, works))
         if slowest_s * max(REFUTING_RATIO, math.exp(REFUTING_RATIO * rates.sigma)) < math.exp(holder.rate.mean):
             for other in filter(has_only_first_tasks, forecast.holders):  # all run the same program
                 rates.forget_samples(other.rate)
