@@ -25,6 +25,7 @@ PACKAGES = {
     "clang": "clang",
     "cmake": "cmake",
     "conntrack": "conntrack",
+    "convert": "imagemagick",
     "dbus-daemon": "dbus-daemon",
     "e2fsprogs": "e2fsprogs",
     "exfat-fuse": "exfat-fuse",

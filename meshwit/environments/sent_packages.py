@@ -12,8 +12,16 @@ from typing import Final
 import msgspec
 
 from meshwit.environments.caller import package_folders
-from meshwit.environments.descriptions import BuildError, CallerPython, PackagePin, PinnedPackages, PinQuery
+from meshwit.environments.descriptions import (
+    THIS_PYTHON,
+    BuildError,
+    CallerPython,
+    PackagePin,
+    PinnedPackages,
+    PinQuery,
+)
 from meshwit.environments.inventory import Inventory, inventory_of
+from meshwit.environments.recipes import wheel_name
 
 _METADATA: Final = ("METADATA", "PKG-INFO", "RECORD", "WHEEL", "INSTALLER", "direct_url.json", "top_level.txt")
 _WHEELS: Final = "wheels.json"
@@ -25,15 +33,15 @@ def pin_portable(python: CallerPython, modules: Iterable[str]) -> list[PackagePi
     return [pin for pin in pinned.pins if pin.tags]
 
 
-def list_lacking(pins: Iterable[PackagePin]) -> list[str]:
-    """The names of those that this interpreter does not have."""
-    own = inventory_of(package_folders()).packages
+def list_lacking(pins: Iterable[PackagePin], python: str) -> list[str]:
+    """Return the names of those that this device lacks for a version of Python, and whose wheels work here."""
+    own = inventory_of(package_folders()).packages if python == THIS_PYTHON else {}
 
     def is_installed(pin: PackagePin) -> bool:
         here = own[pin.name].pin
         return here.has_contents_of(pin) if pin.is_private else here.public_version == pin.public_version
 
-    return [pin.name for pin in pins if pin.name not in own or not is_installed(pin)]
+    return [pin.name for pin in pins if wheel_name(pin, python) and not (pin.name in own and is_installed(pin))]
 
 
 def pack_metadata(inventory: Inventory, wheels: Mapping[str, tuple[str, int]]) -> bytes:

@@ -72,6 +72,11 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
         is_late: the job was running when it got these terms, so the manifest counts only as a part of its records.
         command: that of an `each`, for display.
         requirements: expressions that its script's steps need a device for.
+        modules: the top-level modules of installed packages that its Python code is known to import.
+        packages: for a scheduled job, the `SoftwareManifest` of each package that goes whole.
+        whole: for a scheduled job, see `SentSoftware`.
+        package_blobs: those of the inputs that hold packages. A standby fetches them behind the files of tasks.
+        left_out: completes "an item that needs ..." if some packages are not among them.
     """
 
     kind: str
@@ -91,6 +96,11 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
     is_late: bool = False
     command: str = ""
     requirements: list[str] = []
+    modules: list[str] = []
+    packages: list[tuple[str, int]] = []
+    whole: list[bytes] = []
+    package_blobs: list[tuple[str, int]] = []
+    left_out: str = ""
 
     @property
     def blobs(self) -> list[tuple[str, int]]:

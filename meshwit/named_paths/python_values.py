@@ -1,11 +1,13 @@
-"""Finds the files and folders that the items of a map, or its function, name."""
+"""Finds the files and folders that the items of a map, its function, or the source of a script name."""
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
+import glob
 import itertools
 import os
+import re
 from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path, PurePath
@@ -13,7 +15,9 @@ from types import CodeType, FunctionType
 from typing import Final
 
 from meshwit.named_paths.classifier import NamedPath, PathClassifier, PathPlace
+from meshwit.workspace.paths import locate
 
+_VARYING: Final = re.compile(r"\{[^{}]*\}|%[\d.]*[sd]|\*+")
 _DEPTH_MAX: Final = 4
 _MISSES_MAX: Final = 32
 """A collection whose first values name nothing is data. Searching all of it would cost a system call per string."""
@@ -45,6 +49,22 @@ def find_function_paths(function: object) -> list[str]:
         else:
             found += find_paths(value, depth=0)
     return found
+
+
+def list_source_patterns(strings: Iterable[str], classifier: PathClassifier) -> Iterator[str]:
+    """Yield a pattern for each of a source's strings that matches a path. `{}`, `%d` and `*` can stand for any name."""
+    for string in strings:
+        parts = _VARYING.split(string)
+        is_name = any(map(str.isalnum, "".join(parts)))  # unlike the string in `name.split(".")` or `f"{a}/{b}"`
+        named = classifier.classify("*".join(parts)) if is_name else None
+        if named is None or named.place is PathPlace.KERNEL:
+            continue
+        if any(glob.iglob(_escape_names(str(locate(classifier.folder, named.path))))):
+            yield _escape_names(named.path)
+
+
+def _escape_names(pattern: str) -> str:
+    return "*".join(map(glob.escape, pattern.split("*")))
 
 
 def list_spellings(path: str, folder: str) -> set[bytes]:

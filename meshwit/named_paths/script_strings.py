@@ -39,7 +39,12 @@ def list_patterns(strings: Iterable[str], classifier: PathClassifier, *, has_com
             yield named.path
             yield from [glob.escape(string)] if named.is_plain and glob.has_magic(string) else []
         if has_commands:
-            command = ": " + _FIELD.sub(_IN_FIELD, string)  # a string may be only the end of a command
-            needs = CommandNeeds(command, classifier.folder, classifier.variables, classifier=classifier)
-            patterns = (pattern.replace(_IN_FIELD, "*") for pattern in needs.list_inputs())
-            yield from (pattern for pattern in patterns if pattern != "*")  # that is an item, and any may be one
+            yield from list_command_patterns(string, classifier)
+
+
+def list_command_patterns(string: str, classifier: PathClassifier) -> Iterator[str]:
+    """Yield a pattern for each path that a string names as a command with replacement strings, or as the end of one."""
+    command = ": " + _FIELD.sub(_IN_FIELD, string)
+    needs = CommandNeeds(command, classifier.folder, classifier.variables, classifier=classifier)
+    patterns = (pattern.replace(_IN_FIELD, "*") for pattern in needs.list_inputs())
+    return (pattern for pattern in patterns if pattern != "*")  # that is an item, and any may be one

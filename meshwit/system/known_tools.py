@@ -34,6 +34,10 @@ TOOL_STATE_NAMES: Final = KnownPaths(
     """__pycache__, .hypothesis, .mypy_cache, .pytest_cache, .ruff_cache, .eslintcache, node_modules/.cache,
     node-compile-cache, v8-compile-cache-*, pytest-of-*, torchinductor_*""",
 )
+PYTHON_SETTINGS: Final = KnownPaths(
+    "Tool state that a detached job takes along with Python's packages, which read it when they are imported.",
+    "~/.cache/matplotlib, $XDG_CACHE_HOME/matplotlib, ~/.config/matplotlib, $XDG_CONFIG_HOME/matplotlib, $MPLCONFIGDIR",
+)
 DATABASE_JOURNALS: Final = KnownNames(
     "In tool state, a file with one of these endings counts as one with its database.",
     "-journal, -wal, -shm, .wal",
@@ -121,6 +125,10 @@ TIME_COMPARISONS: Final = KnownNames(
 PYTHONS: Final = KnownTools(
     "Python lists the folder of its script to find modules. Only the modules in that listing count.",
     "python, python[23]*, pypy, pypy3*",
+)
+PYTHON_HELPERS: Final = KnownTools(
+    "Programs with which Python's packages examine the device. A detached job takes them along with those packages.",
+    "ldconfig, lscpu, uname",
 )
 STANDARD_TOOLS: Final = KnownTools(
     "Standard tools, which ignore the times of files.",

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import os
+import shutil
 import site
 import subprocess
 import sys
 import zipfile
 
+from meshwit.environments.caller import package_folders
 from meshwit.environments.installer import find_uv
+from meshwit.environments.inventory import inventory_of
+from meshwit.environments.package_files import list_recorded
 
 FOREIGN = "py3-none-macosx_11_0_ppc"
 
@@ -54,6 +59,18 @@ def install(packages, name, version, *requires, **options):
     """Put a package into a folder as if it came from an index, even if it is for another platform."""
     with zipfile.ZipFile(publish(packages.parent / "wheels", name, version, *requires, **options)) as wheel:
         wheel.extractall(packages)
+
+
+def copied_python(folder, *requirements):
+    """Make a virtual environment with copies of some packages of the tests, and return its package folder."""
+    uv("venv", "--no-project", "--python", sys.executable, folder)
+    packages, installed = next(folder.rglob("site-packages")), inventory_of(package_folders())
+    for pin in installed.pin_packages((), requirements, {}).pins:
+        for file in map(os.fsdecode, list_recorded(package := installed.packages[pin.name]).files):
+            if not (name := os.path.relpath(file, package.info.parent.resolve())).startswith(".."):
+                (packages / name).parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy2(file, packages / name)
+    return packages
 
 
 def layered_python(folder):

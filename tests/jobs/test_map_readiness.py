@@ -43,5 +43,5 @@ def reading(*calls, is_viewed=True, **more):
 )
 def test_whether_the_submitter_may_be_switched_off(sent, first, with_views, with_copies):
     for has_views, expected in ((True, with_views), (False, with_copies)):
-        reason, is_temporary = find_map_obstacle(sent, first, has_views=has_views)
+        reason, is_temporary, _ = find_map_obstacle(sent, first, has_views=has_views)
         assert ("not yet" if is_temporary else "no" if reason else "yes") == expected

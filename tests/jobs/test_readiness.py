@@ -13,16 +13,24 @@ from meshwit.events import Progressed
 from meshwit.files.blob_store import BlobStore
 from meshwit.lang.check.checker import compile_script
 from meshwit.model.delivery import DeliveryTerms, NamedProgram, ScriptDetails
-from meshwit.peer.delivery.named_programs import find_programs
-from meshwit.peer.delivery.readiness import SentSoftware, can_send_untraced, find_obstacle, is_long
+from meshwit.peer.delivery.named_programs import find_software
+from meshwit.peer.delivery.readiness import Obstacle, SentSoftware, find_obstacle, is_long
 from meshwit.peer.delivery.script_inputs import ScriptInputs, list_requirements
 from meshwit.workspace.ahead.manifest import FolderManifest
 from meshwit.workspace.ahead.outside_inputs import find_outside_inputs
+from tests.accounts import PATH
 
 GRADE = NamedProgram(b"grade", b"/home/a/bin/grade", is_called=True, is_system=False, is_standalone=True)
 PERL = NamedProgram(b"perl", b"/usr/bin/perl", is_called=True, is_system=True, is_standalone=False)
 PYTHON = NamedProgram(b"python", b"/home/a/env/bin/python", is_called=True, is_system=False, is_standalone=False)
 NOTHING, NAMED = SentSoftware(), SentSoftware(has_named=True)
+PYTHON_SCRIPT = '''#!/usr/bin/env python
+"""TOP/secret"""
+def main(name):  # not private
+    import msgspec, late
+    print("sort", "/proc/cpuinfo", name.split("."), f"{name}/{name}", "[a-z]*", "~")
+    return open(f"TOP/models/{name}.bin"), "~/tables"
+'''
 
 
 @pytest.mark.parametrize(
@@ -41,10 +49,13 @@ def test_a_job_is_long_by_its_low_estimate_or_its_age(elapsed_s, low_s, expected
         (GRADE, NAMED, False, False, False),
         (GRADE, NOTHING, True, False, True),
         (PERL, NOTHING, True, True, True),
+        (PERL, NAMED, True, True, True),
         (PERL, NOTHING, False, True, False),
+        (PERL, NAMED, False, True, False),
         (PYTHON, NOTHING, True, True, False),
         (PYTHON, NAMED, True, True, False),
-        (PYTHON, SentSoftware(True, set()), True, True, False),
+        (PYTHON, SentSoftware(True, whole={b"python"}), False, True, True),
+        (PYTHON, SentSoftware(True, whole={b"python"}), False, False, False),
         (PYTHON, SentSoftware(True, {b"python"}), False, True, True),
     ],
 )
@@ -54,9 +65,50 @@ def test_programs_must_be_sent_whole_or_installed(program, sent, is_installed, h
     assert not obstacle.reason if may_leave else program.word.decode() in obstacle.reason
 
 
-def test_half_an_interpreter_is_not_sent():
-    assert can_send_untraced([GRADE, PERL])
-    assert not can_send_untraced([PERL]) and not can_send_untraced([GRADE, PYTHON])
+def test_nothing_is_promised_while_packages_are_on_their_way():
+    terms, sent = DeliveryTerms("each", programs=[PERL]), SentSoftware(True, {b"perl"}, is_pending=True)
+    assert find_obstacle(terms, sent, set(), has_views=True).is_temporary
+    assert not find_obstacle(terms, sent, set(), has_views=False).reason
+
+
+def test_another_device_may_lack_the_packages_of_an_installed_python():
+    terms = DeliveryTerms("each", programs=[PYTHON._replace(is_system=True)], modules=["numpy"])
+    assert "numpy" in find_obstacle(terms, NOTHING, set(), has_views=False).reason
+
+
+@pytest.mark.parametrize(
+    ("traced", "packaged", "left_out", "caveat"),
+    [
+        ({b"perl"}, {b"perl"}, "", ""),
+        (set(), {b"perl"}, "", "files of `perl` that no run has used yet"),
+        ({b"perl"}, set(), "", "files of `perl` that no run has used yet"),
+        ({b"perl"}, {b"perl"}, "torch", "torch"),
+    ],
+)
+def test_after_a_run_the_promise_says_what_is_not_covered(traced, packaged, left_out, caveat):
+    sent = SentSoftware(True, traced, packaged=packaged, left_out=left_out)
+    terms = DeliveryTerms("each", programs=[GRADE, PERL])
+    assert find_obstacle(terms, sent, {b"perl"}, has_views=True) == Obstacle(caveat=caveat)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="uses the programs of Linux")
+@pytest.mark.parametrize("command", ["python main.py a", "nice python -u -W error main.py", "./main.py", "./wrap.sh"])
+def test_a_python_script_names_its_modules_programs_and_paths(tmp_path, command):
+    for name in ("job/private", "job/a.csv", "tables/a", "models/1.bin", "secret/a", "logo.png"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text("x")
+    (folder := tmp_path / "job").joinpath("main.py").write_text(PYTHON_SCRIPT.replace("TOP", str(tmp_path)))
+    (folder / "late.py").write_text(
+        "import subprocess\nsubprocess.run(['gzip', 'the file']); subprocess.run('rev ../logo.png')"
+    )
+    (folder / "wrap.sh").write_text("#!/bin/sh\n[ -s $1 ] || python main.py $1\n")
+    for name in ("main.py", "wrap.sh"):
+        (folder / name).chmod(0o755)
+    found = find_software([command], folder, {"PATH": PATH, "HOME": str(tmp_path)})
+    assert found.modules == ["msgspec"]
+    assert {b"gzip", b"rev"} <= (words := {each.word for each in found.programs}) and b"sort" not in words
+    outside = [f"{tmp_path}/{name}" for name in ("logo.png", "models", "models/*.bin", "tables")]
+    assert found.patterns == [*outside, "late.py", "main.py"]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="uses the programs of Linux")
@@ -78,8 +130,8 @@ def test_programs_are_found_behind_wrappers_and_scripts(tmp_path, command, expec
     (folder / "wrap").write_text('#!/bin/sh\n# not lua\ngrade "$1"\n')
     (folder / "report").write_text("#!/usr/bin/env lua\ngrade()\n")
     inputs = set(command.split()[1:2]) - {"grade"}
-    found = find_programs([command], tmp_path, {"PATH": f"{folder}:{os.defpath}", "HOME": str(tmp_path)}, inputs)
-    assert {each.word.decode(): each.is_standalone for each in found if not each.is_system} == expected
+    found = find_software([command], tmp_path, {"PATH": f"{folder}:{os.defpath}", "HOME": str(tmp_path)}, inputs)
+    assert {each.word.decode(): each.is_standalone for each in found.programs if not each.is_system} == expected
 
 
 @pytest.mark.parametrize(
@@ -97,7 +149,8 @@ def test_programs_are_found_behind_wrappers_and_scripts(tmp_path, command, expec
 def test_a_program_outside_a_grid_step_or_with_live_files_needs_the_submitter(tmp_path, statement, stays):
     text = f'Job:Main() {{ {statement} }} Job:Show(String:x) {{ Return(Program.Run("cat {{}}", x)); }}'
     script = compile_script(text, installed_registry().offer, "main.wit").with_file_tasks(True, True)
-    terms = ScriptInputs(script, "Main", [], ScriptDetails()).add_programs(DeliveryTerms("script"), tmp_path, {})
+    inputs = ScriptInputs(script, "Main", [], ScriptDetails())
+    terms, _ = inputs.describe(DeliveryTerms("script"), tmp_path, BlobStore(tmp_path / "blobs"), {})
     assert bool(terms.obstacle) == stays
 
 
@@ -109,7 +162,7 @@ def test_a_binary_in_the_folder_needs_the_same_platform(tmp_path, command, is_po
         shutil.copy("/bin/true", tmp_path / name)
     (tmp_path / "wrap").write_text("#!/bin/sh\n./solve a\n")
     (tmp_path / "show").write_text("#!/bin/sh\ncat a\n")
-    terms = DeliveryTerms("each", programs=find_programs([command], tmp_path, {}))
+    terms = DeliveryTerms("each", programs=find_software([command], tmp_path, {}).programs)
     obstacle = find_obstacle(terms, NOTHING, set(), has_views=False, has_platform=has_platform)
     assert not obstacle.reason if is_portable or has_platform else "./solve" in obstacle.reason
 
@@ -135,9 +188,10 @@ def test_a_script_names_the_outside_inputs_of_its_commands_and_no_others(tmp_pat
     text = f'{comment}\nJob:Main() {{ Grid.ForEach(i in [1, 2]) => Program.Run("{command}", i); }}'
     script = compile_script(text.replace("DATA", str(data)), installed_registry().offer, "main.wit")
     inputs = ScriptInputs(script, "Main", [], ScriptDetails())
-    found = find_outside_inputs(inputs.describe_folder(folder, BlobStore(tmp_path / "blobs"), {}), 1000)
+    terms, manifest = inputs.describe(DeliveryTerms("script"), folder, BlobStore(tmp_path / "blobs"), {})
+    found = find_outside_inputs(manifest, 1000)
     assert sorted(os.path.basename(path).decode() for path in found.paths if os.path.isfile(path)) == expected
-    assert inputs.add_programs(DeliveryTerms("script"), folder, {}).names_outside == bool(expected)
+    assert terms.names_outside == bool(expected)
 
 
 @pytest.mark.parametrize(

@@ -75,8 +75,8 @@ def test_jobs_without_any_run_on_the_submitter(tmp_path):
         (desk.home / "bin/wrap").write_text('#!/usr/bin/env sh\nexec grade "$1" "$1.out"\n')
         (desk.home / "bin/wrap").chmod(0o755)
         desk.give()
-        advice = wrapped(f"each --detach {TOMORROW} python -m json.tool ::: in/*").stderr
-        assert "`python`" in advice and "keep this device on" in advice and "switched off" not in advice
+        advice = wrapped(f"each --detach {TOMORROW} perl -c ::: in/*").stderr
+        assert "`perl`" in advice and "keep this device on" in advice and "switched off" not in advice
         later = [
             wrapped("LC_ALL=C.UTF-8 " + kind.submit("wrapped", TOMORROW, run="nice wrap {}")),
             scripted(f"meshwit run ~/grade.wit {TOMORROW}"),

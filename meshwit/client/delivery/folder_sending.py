@@ -12,13 +12,13 @@ from msgspec.structs import replace
 
 from meshwit.blob import size_text
 from meshwit.client.connection.control_client import ControlClient
-from meshwit.client.delivery.sending_ahead import POLL_S, REPORT_EVERY_S, await_standby
+from meshwit.client.delivery.sending_ahead import REPORT_EVERY_S, await_standby
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.model.display_text import sanitize
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.control.views import UNFINISHED, JobView
-from meshwit.peer.delivery.messages import DeliveryView, SendingView
+from meshwit.peer.delivery.messages import DeliveryView
 from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
 from meshwit.programs.run_preparation import CallerFolder
 from meshwit.system import SYSTEM
@@ -35,8 +35,7 @@ from meshwit.workspace.entries import StoredContent
 
 STARTS_AT_HOME: Final = "the job starts only while this device is on"
 FIRST_RUN_S: Final = 10.0
-SOFTWARE_S: Final = 300.0
-"""How long a command waits for a first run, and for its programs to be sent. They follow in any case."""
+"""How long a command waits for a first run. Its files follow in any case."""
 
 
 def has_own_standby(peer: ControlClient) -> bool:
@@ -85,23 +84,9 @@ def add_folder(
 def await_folder(
     peer: ControlClient, job: str, say: Callable[[str], None], *, runs_programs: bool, is_scheduled: bool
 ) -> None:
-    """As `await_standby`. It also waits for the programs of the first runs."""
-    began, is_reported = time.monotonic(), False
-    view = peer.call(f"jobs/{job}/sending", SendingView)
-    while (
-        runs_programs
-        and not is_scheduled
-        and (view.awaits_software or view.awaits_run)
-        and (view.stored or view.receiving)
-    ):
-        if (waited_s := time.monotonic() - began) > (SOFTWARE_S if view.is_sending_software else FIRST_RUN_S):
-            break
-        if waited_s > REPORT_EVERY_S and view.is_sending_software and not is_reported:
-            say("sending the programs and libraries that the first runs use")
-            is_reported = True
-        time.sleep(POLL_S)
-        view = peer.call(f"jobs/{job}/sending", SendingView)
-    if await_standby(peer, job, say) and is_scheduled:
+    """As `await_standby`. It also waits for the job's software, and for the files of its first runs."""
+    first_run_s = FIRST_RUN_S if runs_programs and not is_scheduled else 0
+    if await_standby(peer, job, say, first_run_s=first_run_s) and is_scheduled:
         say("if this device is off at the start, the job uses its files as they are now")
 
 

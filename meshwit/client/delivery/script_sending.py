@@ -43,9 +43,7 @@ class ScriptSending:
         try:
             terms = inputs.make_terms(store := BlobStore(user_folder()))
             if inputs.uses_folder and not self._obstacle:
-                folder = Path(submit.roots[0])
-                terms = inputs.add_programs(terms, folder, os.environ)
-                manifest = inputs.describe_folder(folder, store, os.environ)
+                terms, manifest = inputs.describe(terms, Path(submit.roots[0]), store, os.environ)
                 terms = add_folder(terms, manifest, submit.queue, peer, self._say)
         except (OSError, ValueError) as reason:
             raise PeerError(f"the job's files cannot be sent ahead: {reason}") from None

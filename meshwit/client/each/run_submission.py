@@ -21,15 +21,16 @@ from meshwit.client.each.run_recorder import RecordFiles
 from meshwit.client.each.runner import RunInput
 from meshwit.client.jobs import job_submission
 from meshwit.codec import Codec
-from meshwit.model.delivery import DeliveryTerms, JobKind, NamedProgram
+from meshwit.model.delivery import DeliveryTerms, JobKind
 from meshwit.model.job_options import JobOptions
 from meshwit.named_paths.classifier import PathClassifier
 from meshwit.named_paths.command_needs import CommandNeeds
 from meshwit.peer.control.job_messages import Submit
-from meshwit.peer.delivery.named_programs import find_programs
+from meshwit.peer.delivery.named_programs import NamedSoftware, find_software
 from meshwit.programs.recorded_commands import CommandPlan, pack_input
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.programs.templates import Inputs
+from meshwit.workspace.ahead.outside_inputs import matches_outside_input
 from meshwit.workspace.file_view.availability import require_local_paths
 
 SCRIPT: Final = """
@@ -88,7 +89,8 @@ def submit_runs(
     plan, records = details.plan, details.records
     items = [pack_input(run.number, run.values) for run in runs]
     stored = store_details(msgspec.structs.replace(details, inputs=[encoded for _, encoded in items]))
-    manifest = describe_folder(Path.cwd(), _list_named(plan, runs))
+    named, software = list(_list_named(plan, runs)), _find_software(plan, runs)
+    manifest = describe_folder(Path.cwd(), [*named, *software.patterns])
     late = (os.path.realpath(path) for path in (records.joblog.removeprefix(b"+"), records.table) if path)
     late_paths = [path.replace(os.sep.encode(), b"/").removeprefix(manifest.folder + b"/") for path in late]
     manifest = msgspec.structs.replace(manifest, late_paths=late_paths, has_unknown_outputs=bool(records.results))
@@ -99,8 +101,10 @@ def submit_runs(
         details=stored,
         tasks_per_slot=tasks_per_slot,
         command=os.fsencode(plan.text).decode(errors="replace"),
-        programs=_find_programs(plan, runs),
-        names_outside=any(os.path.isabs(path) or path.startswith((b"/", b"../")) for path in manifest.named),
+        programs=software.programs,
+        modules=software.modules,
+        names_outside=any(os.path.isabs(path) or path.startswith(("/", "../")) for path in named)
+        or matches_outside_input(software.patterns, Path.cwd()),
     )
     terms = add_folder(terms, manifest, queue, peer, print_message)
     parts = queue.requires, require_local_paths(plan.local_paths).removesuffix(" and not home")
@@ -120,10 +124,10 @@ def submit_runs(
     return job_submission.submit_detached(peer, submit, Codec(), print_message), terms
 
 
-def _find_programs(plan: CommandPlan, runs: Sequence[RunInput]) -> list[NamedProgram]:
+def _find_software(plan: CommandPlan, runs: Sequence[RunInput]) -> NamedSoftware:
     sample = runs[:: 1 + len(runs) // SCANNED_RUNS_MAX]
     commands = (plan.template.command(Inputs(run.values, run.number), os.path.lexists) for run in sample)
-    return find_programs(commands, Path.cwd(), os.environ, {value for run in sample for value in run.values})
+    return find_software(commands, Path.cwd(), os.environ, {value for run in sample for value in run.values})
 
 
 def _list_named(plan: CommandPlan, runs: Sequence[RunInput]) -> Iterator[str]:

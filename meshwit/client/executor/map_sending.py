@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import glob
 import os
-import time
+import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
@@ -15,21 +15,24 @@ from msgspec.structs import replace
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.console import log_warning
 from meshwit.client.delivery.folder_sending import (
-    SOFTWARE_S,
     STARTS_AT_HOME,
     add_folder,
     describe_folder,
     has_own_standby,
 )
-from meshwit.client.delivery.sending_ahead import POLL_S, REPORT_EVERY_S, await_standby
+from meshwit.client.delivery.sending_ahead import await_standby
 from meshwit.client.file_view_offer import list_eligible
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.model.job_options import JobOptions
 from meshwit.named_paths.python_values import is_input, is_outside, list_spellings
+from meshwit.named_paths.shell_syntax import quote
 from meshwit.peer.delivery.messages import SendingView
+from meshwit.peer.delivery.named_programs import find_software
 from meshwit.peer.delivery.stored_callers import MapFiles
+from meshwit.pycall.interpreters.command_lines import PythonScript
 from meshwit.workspace.ahead.manifest import FolderManifest, load_manifest
+from meshwit.workspace.ahead.outside_inputs import matches_outside_input
 from meshwit.workspace.entries import EntryKind, StoredContent
 from meshwit.workspace.file_view.availability import MAP_FILES
 from meshwit.workspace.folder_listing import Audience, FolderListing
@@ -48,6 +51,19 @@ def expand_inputs(patterns: Iterable[str | os.PathLike[str]]) -> list[str]:
             raise ValueError(f"no file matches the input `{pattern}`")
         paths += found
     return paths
+
+
+def is_named_input(path: str) -> bool:
+    """Whether a string in a function names an input. A word may match a subfolder by chance, and cost gigabytes."""
+    return os.path.isfile(path) or matches_outside_input([glob.escape(path)], Path.cwd())
+
+
+def add_map_software(terms: DeliveryTerms, modules: set[str]) -> DeliveryTerms:
+    """Add this Python to the terms, with the modules that it has imported and the programs that its main file names."""
+    main_file = getattr(sys.modules["__main__"], "__file__", None)
+    scripts = [PythonScript(main_file)] if main_file else []
+    software = find_software([quote(sys.executable)], Path.cwd(), os.environ, scripts=scripts)
+    return replace(terms, programs=software.programs, modules=sorted(modules.union(software.modules)))
 
 
 def add_map_folder(
@@ -82,20 +98,7 @@ def add_map_folder(
 
 def await_protection(peer: ControlClient, job: str, *, is_scheduled: bool) -> None:
     """Wait for the first calls of a map and for their files to be sent, and say whether this device is needed."""
-    began = active_at = time.monotonic()
-    is_reported = False
-    while not is_scheduled:
-        view, now = peer.call(f"jobs/{job}/sending", SendingView), time.monotonic()
-        is_open = view.awaits_run if view.stored else bool(view.receiving)
-        if not is_open or now - active_at > FIRST_CALL_S or now - began > SOFTWARE_S:
-            break
-        if view.is_sending_software:
-            active_at = now
-        if now - began > REPORT_EVERY_S and not is_reported:
-            log_warning("sending the map ahead, with the files that its first calls use")
-            is_reported = True
-        time.sleep(POLL_S)
-    await_standby(peer, job, log_warning)
+    await_standby(peer, job, log_warning, first_run_s=0 if is_scheduled else FIRST_CALL_S)
     if is_scheduled and peer.call(f"jobs/{job}/sending", SendingView).stored:
         log_warning("if this device is off at the start, calls get at most the files of this folder, as they are now")
 

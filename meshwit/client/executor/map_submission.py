@@ -20,11 +20,11 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.client import session
 from meshwit.client.connection.control_client import ControlClient
-from meshwit.client.delivery.package_sending import store_packages
+from meshwit.client.delivery.package_sending import WheelSending
 from meshwit.client.delivery.sending_ahead import store_details
 from meshwit.client.executor.call_streams import SAME_PYTHON, store_large_fields
 from meshwit.client.executor.map_results import MapDetails
-from meshwit.client.executor.map_sending import add_map_folder, expand_inputs
+from meshwit.client.executor.map_sending import add_map_folder, add_map_software, expand_inputs, is_named_input
 from meshwit.client.file_view_offer import offer_python
 from meshwit.client.jobs.job_placement import JobRequest, detach_on_mesh
 from meshwit.client.jobs.option_keywords import pin_home
@@ -119,8 +119,7 @@ class MapSubmission:
         self._code = code if isinstance(code, Blob) else self._store.put(code)
         initializer, initargs = settings.initializer or (None, ())
         shared = [*find_function_paths(function), *find_function_paths(initializer), *find_paths(initargs)]
-        # A string in the code may match a folder by chance, which could cost gigabytes.
-        self._inputs = {*expand_inputs(settings.inputs), *filter(os.path.isfile, shared)}
+        self._inputs = {*expand_inputs(settings.inputs), *filter(is_named_input, map(os.path.expanduser, shared))}
         self._mentioned = set(shared)
         self._shared_names = {name for path in shared for name in list_spellings(path, self.folder)}
         for arguments in inputs:
@@ -219,10 +218,13 @@ class MapSubmission:
         view = offer_python(options.requires, peer.peers(), self._python, uses_gpu=uses_gpu)
         view = view if MAP_FILES in me.capabilities else None
         view_arch = view.terms.arch if view and not options.is_unattended else ""
-        packages = store_packages(peer, self._store, self._python, self._imports, view_arch)
+        wheels = WheelSending(peer, self._store, self._python, self._imports)
+        wheels.add_used(view_arch)
+        if options.is_unattended and not options.is_scheduled:  # only such a map can be protected
+            wheels.add_others(view.terms.arch if view else "")
         results = self._store_reused(program, reused) if reused else []
-        inputs = [*self._program.modules, *self._program.stored.values(), *packages, *results]
-        terms = DeliveryTerms(JobKind.MAP, inputs=inputs, is_private=True)
+        inputs = [*self._program.modules, *self._program.stored.values(), *results]
+        terms, packages = wheels.complete(DeliveryTerms(JobKind.MAP, inputs=inputs, is_private=True))
         requires, files = options.requires, None
         if self.settings.live_paths:
             for_live = require_live_paths(view.terms if view else None, me.capabilities)
@@ -230,11 +232,13 @@ class MapSubmission:
             terms = msgspec.structs.replace(terms, obstacle="its live files need this device")
         else:
             terms, files = add_map_folder(terms, self._inputs, self._mentioned, options, peer)
+        if view and files and not options.is_scheduled:
+            terms = add_map_software(terms, {*self._imports, *self._python.loaded})
         details = MapDetails(
             files=files,
             program=msgspec.structs.replace(self._program, loaded_files=pack_loaded_files() if view else b""),
             view=view,
-            packages=packages[0][0],
+            packages=packages,
             deferred=pin_portable(self._python, self._imports) if view_arch else [],
             reused=results[0][0] if results else "",
             function=self.function,

@@ -13,11 +13,11 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from meshwit.client.training.script_imports import ScriptImports
 from meshwit.environments.descriptions import DeclaredNeeds
 from meshwit.environments.script_metadata import read_metadata
 from meshwit.programs.run_preparation import included_pattern
 from meshwit.pycall.caller_state.module_archive import archive_of
+from meshwit.pycall.interpreters.script_imports import ScriptImports
 from meshwit.workspace.copies.layers import NotPortableError
 from meshwit.workspace.folder_listing import LISTED_MAX, SMALL_FILE_BYTES, FolderListing
 from meshwit.workspace.paths import link_destination

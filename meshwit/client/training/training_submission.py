@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from meshwit.client import session
 from meshwit.client.delivery.folder_sending import add_folder, describe_folder, has_own_standby
-from meshwit.client.delivery.package_sending import store_packages
+from meshwit.client.delivery.package_sending import WheelSending
 from meshwit.client.delivery.sending_ahead import KEEP_ON, await_standby, can_deliver, store_details
 from meshwit.client.jobs.job_placement import JobRequest, detach_on_mesh
 from meshwit.client.jobs.option_keywords import pin_home
@@ -65,9 +65,12 @@ def submit_training(plan: TrainingPlan, say: Callable[[str], None]) -> str:
     if not can_deliver(peer := running_peer()):
         raise PeerError("the peer of this device is older and stores no trainings", "restart it")
     store, python = BlobStore(user_folder()), describe_caller((), script.needs, sends_bytecode=False)
-    packages = store_packages(peer, store, python, script.modules)
+    wheels = WheelSending(peer, store, python, script.modules)
+    wheels.add_used()
+    wheels.add_others()
+    terms, packages = wheels.complete(DeliveryTerms(JobKind.TRAIN))
     manifest = describe_folder(folder, [".", *script.list_named()])
-    terms = add_folder(DeliveryTerms(JobKind.TRAIN, inputs=packages), manifest, plan.options, peer, say)
+    terms = add_folder(terms, manifest, plan.options, peer, say)
     assert terms.manifest is not None
     entries = load_manifest(StoredContent(*terms.manifest), store).entries
     unsent = [path for path, entry in entries.items() if entry.kind is EntryKind.OMITTED]
@@ -81,7 +84,7 @@ def submit_training(plan: TrainingPlan, say: Callable[[str], None]) -> str:
             include=list(map(os.path.relpath, plan.include)),
             options=replace(options, on_end=""),
         ),
-        packages=packages[0][0],
+        packages=packages,
         search_path=[entry for entry in script.search_path if not os.path.isabs(entry)],
         archive=script.archive,
         outside=os.fsencode(min(_list_outside(script, plan, links), default="")),

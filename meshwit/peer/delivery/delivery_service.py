@@ -194,7 +194,11 @@ class DeliveryService:
             return Obstacle("a program has worked in the folder itself")
         missing = await self.sending.list_missing(spec.id, terms, standbys)
         if is_plan:
-            sent = SentSoftware(terms.software is not None and all(map(self.sending.can_protect, standbys)))
+            sent = SentSoftware(
+                has_named=terms.software is not None and all(map(self.sending.can_protect, standbys)),
+                whole=set(terms.whole) if all(map(self.sending.takes_packages, standbys)) else set(),
+                left_out=terms.left_out,
+            )
         else:
             sent = self.folders.describe_software(spec.id)
         has_views = all(map(self.sending.can_share_software, standbys))

@@ -14,19 +14,21 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
 from meshwit.cancel_shield import wait_shielded
 from meshwit.files.file_authors import Author
-from meshwit.model.delivery import DeliveryTerms, JobKind, NamedProgram
+from meshwit.lazy import lazy_module
+from meshwit.model.delivery import DeliveryTerms, JobKind
+from meshwit.model.ids import PeerId
 from meshwit.model.job_variables import CallerEnvironment
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.delivery.messages import RecordQuery
-from meshwit.peer.delivery.readiness import SentSoftware, can_send_untraced
+from meshwit.peer.delivery.readiness import SentSoftware
 from meshwit.peer.delivery.record_feed import RecordFeed
-from meshwit.peer.delivery.software_sending import SoftwareSending
+from meshwit.peer.delivery.sending_ahead import InputSending
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.value_effects import recapture_changes, set_logging
@@ -40,7 +42,7 @@ from meshwit.system.home import find_homes
 from meshwit.workspace.ahead import change_log
 from meshwit.workspace.ahead.change_delivery import FolderArrival
 from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet, LogReader
-from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, decode_sets
+from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, decode_sets, list_package_blobs
 from meshwit.workspace.ahead.folder_setup import FolderSetup
 from meshwit.workspace.ahead.losing_terms import carry_over
 from meshwit.workspace.ahead.manifest import (
@@ -56,8 +58,13 @@ from meshwit.workspace.ahead.stand_in import lay_out
 from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.journal_folders import hold_lock, journal_path, undo_folder
 from meshwit.workspace.entries import StoredContent
-from meshwit.workspace.file_view.availability import FILE_VIEW
+from meshwit.workspace.file_view.availability import FILE_VIEW, is_wanted
 from meshwit.workspace.paths import remove_tree, status_of
+
+if TYPE_CHECKING:
+    from meshwit.peer.delivery import software_sending
+else:
+    software_sending = lazy_module("meshwit.peer.delivery.software_sending")
 
 TRACE_EVERY_S: Final = 0.7
 WAIT_S: Final = 0.5
@@ -71,6 +78,7 @@ class DeliveryState(Protocol):
     """What this device knows of deliveries; `DeliveryService` documents it."""
 
     feed: RecordFeed
+    sending: InputSending
 
     def folder_of(self, job: str) -> Path: ...
     def is_pending(self, job: str) -> bool: ...
@@ -93,7 +101,7 @@ class _OpenFolder:
     reader: LogReader
     unrecorded: list[ChangeSet] = field(default_factory=list)
     tracing: asyncio.Task[None] | None = None
-    has_sent_software: bool = False
+    awaits_software: bool = False
     is_sending_software: bool = False
     software: SentSoftware = field(default_factory=SentSoftware)
     is_withheld: bool = False
@@ -122,7 +130,7 @@ class JobFolders:
     def __init__(self, engine: JobEngine, deliveries: DeliveryState) -> None:
         assert engine.replicated is not None
         self._engine, self._deliveries, self._store = engine, deliveries, engine.blobs
-        self._replication = engine.replicated.replication
+        self._replication, self._sending = engine.replicated.replication, deliveries.sending
         self.on_open: list[Callable[[RunningJob, JobSpec], None]] = []
         """Each is called when the folder of a job is ready."""
         self._open: dict[str, _OpenFolder] = {}
@@ -149,7 +157,7 @@ class JobFolders:
             elif spec.is_amended and not encoded:
                 raise ValueError("it was still being sent")
             else:
-                first = [] if encoded else [await self._find_base(spec)]
+                first = [] if encoded else [await self._find_base(spec), *_list_scheduled_software(spec)]
                 opened = await asyncio.to_thread(self._open_stand_in, setup, encoded, first)
         except (OSError, ValueError, PeerError) as reason:
             _log.warning("the folder of the job %s is not available: %s", spec.id, reason)
@@ -183,9 +191,8 @@ class JobFolders:
                     asyncio.get_running_loop().run_in_executor(None, remove_tree, obsolete)
 
     def awaits_software(self, job: str) -> bool:
-        """Whether the programs of a job's first runs have yet to reach its standbys."""
-        opened = self._open.get(job)
-        return opened is not None and opened.tracing is not None and not opened.has_sent_software
+        """Whether the files of a job's first runs have yet to reach its standbys."""
+        return job in self._open and self._open[job].awaits_software
 
     def is_sending_software(self, job: str) -> bool:
         """Whether some are on their way."""
@@ -210,7 +217,9 @@ class JobFolders:
         self, spec: JobSpec, epoch: int, replay: Replay | None, folder: bytes, environment: CallerEnvironment
     ) -> FolderSetup:
         place, is_home = self._deliveries.folder_of(spec.id), spec.submitter == self._engine.me
-        has_standby = spec.standbys and self._has_standby()
+        may_send_software = (
+            spec.standbys and self._has_standby() and self._has_views and is_wanted(environment.variables)
+        )
         caller = CallerContext("", environment=environment.variables)
         return FolderSetup(
             folder=Path(os.fsdecode(folder)),
@@ -222,7 +231,7 @@ class JobFolders:
             umask=environment.umask,
             reopened_in=replay.reopened_in if replay else 0,
             redone=replay.redone if replay else {},
-            trace=place / f"trace-{epoch}" if is_home and has_standby and self._has_views else None,
+            trace=place / f"trace-{epoch}" if is_home and may_send_software else None,
         )
 
     def _adopt(self, running: RunningJob, spec: JobSpec, opened: _OpenFolder) -> None:
@@ -231,9 +240,9 @@ class JobFolders:
         for prepare in self.on_open:
             prepare(running, spec)
         base = next((change_set.base for change_set in reversed(opened.unrecorded) if change_set.base), None)
-        if opened.setup.trace is not None and base is not None:
-            programs = spec.delivery.programs if spec.delivery else None
-            opened.tracing = asyncio.create_task(self._send_software(spec.id, opened, base, programs))
+        if opened.setup.trace is not None and base is not None and spec.delivery is not None:
+            opened.software = SentSoftware(is_pending=True)
+            opened.tracing = asyncio.create_task(self._send_software(spec.id, opened, base, spec.delivery))
         self.record_changes(spec.id)
 
     # --- the submitter -----------------------------------------------------------------------------------------------
@@ -261,58 +270,76 @@ class JobFolders:
         return find_room(self._store.folder, has_standby=self._has_standby())
 
     def _has_standby(self) -> bool:
-        return any(map(self._engine.mesh.is_own, self._engine.linked_peers()))
+        return bool(self._list_own_peers())
+
+    def _list_own_peers(self) -> list[PeerId]:
+        return list(filter(self._engine.mesh.is_own, self._engine.linked_peers()))
 
     def _make_base(self, manifest: FolderManifest) -> ChangeSet:
         return ChangeSet(base=store_manifest(manifest, self._store), inputs=list_blobs(manifest.entries))
 
     async def add_software(self, terms: DeliveryTerms, variables: Mapping[str, str]) -> DeliveryTerms:
-        """Add the named programs to the terms of a scheduled job, which may start without any run on this device."""
+        """Add its software to the terms of a scheduled job, which may start without any run on this device."""
         if terms.programs is None or terms.manifest is None or terms.starts_at_home:
             return terms
-        if not (self._has_views and self._has_standby() and can_send_untraced(terms.programs)):
+        if not (is_wanted(variables) and any(map(self._sending.can_share_software, self._list_own_peers()))):
             return terms
         try:
-            sending = await self._begin_sending(StoredContent(*terms.manifest), terms.programs, variables)
-            taken = await asyncio.to_thread(sending.take, None)
+            sending = await self._begin_sending(StoredContent(*terms.manifest), terms, variables)
+            return await asyncio.to_thread(sending.complete_terms, terms)
         except (OSError, ValueError) as reason:
             raise PeerError(f"the job's programs cannot be sent ahead: {reason}") from None
-        assert taken.software is not None
-        inputs = [*terms.inputs, *((blob.hash, blob.size) for blob in taken.inputs)]
-        software, obstacle = (taken.software.hash, taken.software.size), terms.obstacle or sending.unsent
-        return msgspec.structs.replace(terms, software=software, inputs=inputs, obstacle=obstacle)
 
     async def _begin_sending(
-        self, base: StoredContent, programs: Sequence[NamedProgram], variables: Mapping[str, str]
-    ) -> SoftwareSending:
-        return await asyncio.to_thread(SoftwareSending, self._engine, base, programs, variables, self._list_private())
+        self, base: StoredContent, terms: DeliveryTerms, variables: Mapping[str, str], *, has_room: bool = True
+    ) -> software_sending.SoftwareSending:
+        private = self._list_private()
+        return await asyncio.to_thread(
+            lambda: software_sending.SoftwareSending(self._engine, base, terms, variables, private, has_room=has_room)
+        )
 
-    async def _send_software(
-        self, job: str, opened: _OpenFolder, base: StoredContent, programs: Sequence[NamedProgram] | None
-    ) -> None:
-        trace, sent_size = opened.setup.trace, -1
+    async def _send_software(self, job: str, opened: _OpenFolder, base: StoredContent, terms: DeliveryTerms) -> None:
+        trace, variables = opened.setup.trace, opened.setup.variables
         assert trace is not None
-        while not (trace.exists() or (programs is not None and can_send_untraced(programs))):
+        while not (
+            (terms.programs is not None or trace.exists())
+            and any(map(self._sending.can_share_software, self._sending.list_ready(job)))
+        ):
             await asyncio.sleep(TRACE_EVERY_S)
+        opened.is_sending_software = opened.awaits_software = True
         try:
-            opened.is_sending_software = True
-            sending = await self._begin_sending(base, programs or (), opened.setup.variables)
-            while True:
-                if (size := status.st_size if (status := status_of(trace)) else 0) > sent_size:
-                    opened.is_sending_software, sent_size = True, size
-                    change_set = await asyncio.to_thread(_take_software, sending, opened.setup)
-                    self.record_changes(job)  # the changes that it may have seen come first
-                    opened.unrecorded.append(change_set)
-                    self.record_changes(job)
-                    traced = await asyncio.to_thread(sending.list_traced, trace, size) if size else None
-                    await wait_shielded(self._replication.secured(job))
-                    opened.software = SentSoftware(has_named=True, traced=traced, unsent=sending.unsent)
-                else:
-                    opened.is_sending_software, opened.has_sent_software = False, size > 0
-                await asyncio.sleep(TRACE_EVERY_S)
+            await self._follow_trace(job, opened, await self._begin_sending(base, terms, variables))
+            # The standbys have no room for whole packages, but may have enough for the files that runs use.
+            await self._follow_trace(job, opened, await self._begin_sending(base, terms, variables, has_room=False))
         except (OSError, ValueError) as reason:
-            opened.is_sending_software = False
+            opened.is_sending_software = opened.awaits_software = False
+            opened.software = SentSoftware(unsent=f"its programs cannot be sent ahead ({reason})")
             _log.warning("the programs of the job %s cannot be sent ahead: %s", job, reason)
+
+    async def _follow_trace(self, job: str, opened: _OpenFolder, sending: software_sending.SoftwareSending) -> None:
+        """Send software for as long as this peer leads a job. Returns only if its standbys refuse packages."""
+        trace, sent_size = opened.setup.trace, 0
+        assert trace is not None
+        while True:
+            if (size := status.st_size if (status := status_of(trace)) else 0) == sent_size and not sending.has_more:
+                opened.is_sending_software, opened.awaits_software = False, size == 0
+                await asyncio.sleep(TRACE_EVERY_S)
+                continue
+            opened.is_sending_software, sent_size = True, size
+            sets = await asyncio.to_thread(_take_software, sending, opened.setup)
+            if blobs := list_package_blobs(sets):
+                opened.software = opened.software._replace(is_pending=True)
+                if refusal := await self._sending.offer_to_standbys(job, blobs):
+                    _log.warning("the packages of the job %s cannot be sent ahead: %s", job, refusal)
+                    return
+            self.record_changes(job)  # the changes that it may have seen come first
+            opened.unrecorded += sets
+            self.record_changes(job)
+            software = await asyncio.to_thread(sending.describe, trace, size)
+            await wait_shielded(self._replication.secured(job))
+            opened.software = software
+            if not sending.has_more:
+                await asyncio.sleep(TRACE_EVERY_S)
 
     # --- a job that is running already; see `job_protection` ---------------------------------------------------------
 
@@ -371,9 +398,8 @@ class JobFolders:
     async def _find_base(self, spec: JobSpec) -> ChangeSet:
         """The first set of a job that starts here: its manifest, with the outputs of the job that it follows."""
         manifest = await asyncio.to_thread(load_manifest, _manifest_of(spec), self._store)
-        software = StoredContent(*spec.delivery.software) if spec.delivery and spec.delivery.software else None
         if not manifest.follows:
-            return ChangeSet(base=_manifest_of(spec), software=software)
+            return ChangeSet(base=_manifest_of(spec))
         state, query, deadline = (
             FolderState(self._store),
             RecordQuery(manifest.follows, changes=True),
@@ -396,11 +422,10 @@ class JobFolders:
         blobs = [(part.hash, part.size) for part in parts if isinstance(part, StoredContent)]
         if failure := await self._engine.services.blobs.fetch(blobs, self._engine.linked_peers()):
             raise PeerError(failure)
-        base = await asyncio.to_thread(lambda: self._make_base(state.overlay(manifest)))
-        return msgspec.structs.replace(base, software=software)
+        return await asyncio.to_thread(lambda: self._make_base(state.overlay(manifest)))
 
     def _open_stand_in(self, setup: FolderSetup, encoded: Sequence[bytes], first: list[ChangeSet]) -> _OpenFolder:
-        place, state = setup.log.parent, FolderState(self._store)
+        place, state = setup.log.parent, FolderState(self._store, with_packages=self._has_views)
         for earlier in place.parent.glob("term-*"):
             remove_tree(earlier)
         place.mkdir(parents=True)
@@ -418,10 +443,18 @@ class JobFolders:
         return _OpenFolder(setup._replace(folder=stand_in.folder), reader, first)
 
 
-def _take_software(sending: SoftwareSending, setup: FolderSetup) -> ChangeSet:
-    change_set = sending.take(setup.trace if setup.trace and setup.trace.exists() else None)
+def _take_software(sending: software_sending.SoftwareSending, setup: FolderSetup) -> list[ChangeSet]:
+    sets = sending.take(setup.trace if setup.trace and setup.trace.exists() else None)
     with hold_lock(setup.log.with_suffix(".lock")):  # a run whose changes were read is in the log by then
-        return change_set
+        return sets
+
+
+def _list_scheduled_software(spec: JobSpec) -> list[ChangeSet]:
+    """Return the sets that `SoftwareSending.complete_terms` has put into the terms of a job."""
+    if spec.delivery is None or spec.delivery.software is None:
+        return []
+    packages = [ChangeSet(software=StoredContent(*blob), is_package=True) for blob in spec.delivery.packages]
+    return [*packages, ChangeSet(software=StoredContent(*spec.delivery.software))]
 
 
 def _manifest_of(spec: JobSpec) -> StoredContent:

@@ -33,7 +33,7 @@ from meshwit.peer.control.api import PeerError, Submission
 from meshwit.peer.delivery.delivery_service import DeliveryService
 from meshwit.peer.delivery.job_secrets import PrivateJobParts
 from meshwit.peer.delivery.messages import DeliveryReceipt
-from meshwit.peer.delivery.readiness import is_long
+from meshwit.peer.delivery.readiness import describe_protection, is_long
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.job_resumer import has_files
 from meshwit.peer.leader.running_job import RunningJob
@@ -124,9 +124,8 @@ class JobProtection:
         if obstacle := inputs.find_obstacle(self._engine.registry.owners, len(asked.roots), spec.standbys):
             raise PeerError(obstacle)
         running.protection = "not protected yet: its files are being sent ahead"
-        manifest = await asyncio.to_thread(inputs.describe_folder, asked.roots[0], store, environment.variables)
         terms = await asyncio.to_thread(inputs.make_terms, store)
-        terms = await asyncio.to_thread(inputs.add_programs, terms, asked.roots[0], environment.variables)
+        terms, manifest = await asyncio.to_thread(inputs.describe, terms, asked.roots[0], store, environment.variables)
         terms = await folders.open_late(running, spec, terms, manifest, environment)
         await self._send_files(running)
         self._check_standbys(running)
@@ -154,11 +153,8 @@ class JobProtection:
         for _ in range(_ROUNDS_MAX):
             blobs = [blob for blob in self._deliveries.folders.list_unrecorded_blobs(running.id) if blob not in sent]
             sent.update(blobs)
-            self._replication.stored_jobs.pins.add(running.id, (name for name, _ in blobs))
-            standbys = self._list_standbys(running)
-            failures = [await self._deliveries.sending.send_slowly(running.id, blobs, peer) for peer in standbys]
-            if failures and all(failures) and standbys == self._list_standbys(running):
-                raise PeerError(f"{self._engine.mesh.name_of(standbys[0])}: {failures[0]}")
+            if refusal := await self._deliveries.sending.offer_to_standbys(running.id, blobs):
+                raise PeerError(refusal)
 
     def _list_standbys(self, running: RunningJob) -> list[PeerId]:
         return self._deliveries.sending.list_ready(running.id)
@@ -180,11 +176,10 @@ class JobProtection:
         names = ", ".join(sorted(map(self._engine.mesh.name_of, standbys)))
         spec = self._replication.stored_jobs.specs[running.id]
         obstacle = await self._deliveries.find_obstacle(spec, standbys, requirements=requirements)
-        if obstacle.is_temporary and self._deliveries.folders.awaits_software(running.id):
-            return f"not protected yet: its programs go to {names} once a run on {self._engine.name} has used them"
         if obstacle.reason:
-            return f"not protected: the job is stored on {names} too, but {obstacle.reason}"
-        return f"{PROTECTED} the job is stored on {names} too, so {self._engine.name} may be switched off"
+            state = "not protected yet" if obstacle.is_temporary else "not protected"
+            return f"{state}: the job is stored on {names} too, but {obstacle.reason}"
+        return f"{PROTECTED} {describe_protection(names, self._engine.name, obstacle.caveat)}"
 
     def _report(self, running: RunningJob, state: str, *, is_announced: bool = True) -> None:
         running.protection = state

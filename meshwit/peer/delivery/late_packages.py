@@ -100,9 +100,8 @@ class LatePackages:
         self._replication.stored_jobs.pins.add(running.id, (name for name, _ in amended.arguments.blobs))
         # Standbys of an older release have got their wheels with the map.
         standbys = list(filter(self._sending.can_protect, self._sending.list_ready(running.id)))
-        failures = [await self._sending.send_slowly(running.id, wheels, standby) for standby in standbys]
-        if failures and all(failures):  # they would refuse the amended map, and no longer keep its results
-            raise PeerError(failures[0])
+        if refusal := await self._sending.offer_to_standbys(running.id, wheels):
+            raise PeerError(refusal)  # they would refuse the amended map, and no longer keep its results
         term = self._replication.term(running.id)
         if standbys and term and term.log == (running.epoch, amended.submitter):
             await self._replication.amend(amended)

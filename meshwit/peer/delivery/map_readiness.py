@@ -1,7 +1,7 @@
 """Decides whether a map can end without its submitter, from what it names and what its first calls have used. Core.
 
-A standby runs calls in one of two ways. In a view they see what was sent: the folder, the named files, and whatever
-the first calls used, including Python. Otherwise they get the folder by relative paths, and packages from wheels.
+A standby runs calls in one of two ways. In a view they see what was sent: the folder, the named files, Python with
+its packages, and whatever the first calls used. Otherwise they get the folder by relative paths, and wheels.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import os
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from meshwit.peer.delivery.readiness import Obstacle
+from meshwit.peer.delivery.readiness import SENDING, Obstacle
 from meshwit.peer.delivery.stored_callers import MapFiles
 from meshwit.workspace.file_view.call_protocol import CallReport
 from meshwit.workspace.path_kinds import is_setting
@@ -58,7 +58,7 @@ def find_map_obstacle(sent: MapFiles, first: FirstCalls | None, *, has_views: bo
         return _ask_for_inputs("its calls read", min(unsent))
     if (obstacle := _check_later_calls(sent, first)).reason or not has_views or first.is_software_sent:
         return obstacle
-    return Obstacle("the files that its first calls have used are still being sent", is_temporary=True)
+    return SENDING
 
 
 def _find_device_use(first: FirstCalls, *, has_views: bool) -> str:

@@ -9,6 +9,7 @@ import msgspec
 
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.outcome import JobState
+from meshwit.peer.delivery.readiness import Obstacle
 from meshwit.peer.protocol.replication import Term
 
 FOLDER: Final = "deliveries"
@@ -104,7 +105,8 @@ class SendingView(msgspec.Struct, frozen=True):
         awaits_software: the programs that its first runs use, if it has any, have yet to follow.
         is_sending_software: some are on their way.
         obstacle: why the devices that store the job could not finish it.
-        awaits_run: a run that ends on this device can change that.
+        awaits_run: that can change while the job runs.
+        caveat: see `Obstacle`.
     """
 
     total_bytes: int = 0
@@ -116,6 +118,12 @@ class SendingView(msgspec.Struct, frozen=True):
     is_sending_software: bool = False
     obstacle: str = ""
     awaits_run: bool = False
+    caveat: str = ""
+
+    def with_obstacle(self, obstacle: Obstacle) -> SendingView:
+        """Return the view with what the devices that store the job lack."""
+        reason, is_temporary, caveat = obstacle
+        return msgspec.structs.replace(self, obstacle=reason, awaits_run=is_temporary, caveat=caveat)
 
 
 def delivery_folder(profile: Path, job: str) -> Path:

@@ -1,4 +1,4 @@
-"""Finds the programs that commands name, before any of them has run.
+"""Finds the software that commands name, before any of them has run.
 
 A word counts wherever it stands, since `nice` or `xargs` may start it. Naming too much costs a needless transfer, or
 advice to keep a device on that could have been off.
@@ -11,13 +11,20 @@ import glob
 import os
 import re
 import shutil
-from collections.abc import Container, Iterable, Mapping
+import sys
+from collections import defaultdict
+from collections.abc import Container, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from meshwit.model.delivery import NamedProgram
+from meshwit.named_paths.classifier import PathClassifier
 from meshwit.named_paths.command_needs import SCRIPT_BYTES_MAX, CommandNeeds
-from meshwit.named_paths.shell_syntax import UNKNOWN, ShellScanner, Word
+from meshwit.named_paths.python_values import list_source_patterns
+from meshwit.named_paths.script_strings import list_command_patterns
+from meshwit.named_paths.shell_syntax import UNKNOWN, ShellScanner, Word, split_calls
+from meshwit.pycall.interpreters.command_lines import INTERPRETER, PythonScript, read_arguments
+from meshwit.pycall.interpreters.probing import ProbedPython, probe_python
 from meshwit.system.known_entries import name_tool
 from meshwit.system.known_tools import COMPILERS, PYTHONS, SHELLS, STANDARD_TOOLS
 from meshwit.workspace.ahead.stand_in import is_system_path
@@ -26,31 +33,64 @@ _RESOURCE_FOLDERS: Final = ("lib", "lib64", "libexec", "share")
 """Beside `bin`, these hold a folder for each program that has modules or data."""
 
 
-def find_programs(
-    commands: Iterable[str], folder: Path, variables: Mapping[str, str], inputs: Container[str] = ()
-) -> list[NamedProgram]:
-    """Return the programs of some commands, with their interpreters and those that their shell scripts name.
+class NamedSoftware(NamedTuple):
+    """What some commands run.
+
+    Attributes:
+        programs: with their interpreters, and those that their scripts name.
+        modules: the top-level modules of installed packages that their Python scripts import.
+        patterns: for the sources of those scripts, and for the paths that these name.
+    """
+
+    programs: list[NamedProgram]
+    modules: list[str]
+    patterns: list[str]
+
+
+def find_software(
+    commands: Iterable[str],
+    folder: Path,
+    variables: Mapping[str, str],
+    inputs: Container[str] = (),
+    scripts: Iterable[PythonScript] = (),
+) -> NamedSoftware:
+    """Search commands, and the shell scripts and Python scripts that they run.
 
     Args:
         inputs: words that are data unless the shell runs them.
+        scripts: further ones, which this Python runs.
     """
     search = _ProgramSearch(folder, variables, inputs)
     for command in commands:
         for code in CommandNeeds(command, folder, variables).codes:
             search.scan(code)
-    return [program for program in search.found.values() if program is not None]
+    search.unread[sys.executable, ()] += scripts
+    search.read_python_scripts()
+    programs = [program for program in search.found.values() if program is not None]
+    return NamedSoftware(programs, sorted(search.modules), sorted(search.patterns))
+
+
+def is_python(program: NamedProgram) -> bool:
+    """Whether a program is a Python interpreter, or a wrapper with the name of one."""
+    return INTERPRETER.fullmatch(os.path.basename(os.fsdecode(program.file))) is not None
 
 
 class _ProgramSearch:
     def __init__(self, folder: Path, variables: Mapping[str, str], inputs: Container[str]) -> None:
         self.found: dict[str, NamedProgram | None] = {}
+        self.modules: set[str] = set()
+        self.patterns: set[str] = set()
+        self.unread: defaultdict[tuple[str, tuple[str, ...]], list[PythonScript]] = defaultdict(list)
+        """The scripts by their interpreter and its options, so that each of those is started once."""
         self._folder, self._variables, self._inputs = folder, dict(variables), inputs
-        self._scanned: set[str] = set()
+        self._classifier = PathClassifier(folder, variables)
+        self._scanned: set[object] = set()
 
-    def scan(self, code: str) -> None:
-        if code in self._scanned:
+    def scan(self, code: str, script: str = "") -> None:
+        """Search shell code. If that is the first line of a `script`, an interpreter gets this as its last argument."""
+        if (code, script) in self._scanned:
             return
-        self._scanned.add(code)
+        self._scanned.add((code, script))
         words = ShellScanner(self._variables).feed(code).words()
         for before, word in zip([Word(), *words], words, strict=False):
             if before.text == "-c" and " " in word.text:
@@ -58,6 +98,41 @@ class _ProgramSearch:
             elif word.is_program or not (word.after or word.text in self._inputs):
                 with contextlib.suppress(OSError, ValueError):
                     self._add(word.text, is_called=word.is_program)
+        for call in split_calls(words):
+            self._note_python([*call, script] if script else call)
+
+    def _note_python(self, call: Sequence[str]) -> None:
+        for position, word in enumerate(call):
+            if (program := self.found.get(word)) and is_python(program):
+                options, script = read_arguments(call[position + 1 :])
+                if script and (key := (program.file, options, script)) not in self._scanned:
+                    self._scanned.add(key)
+                    path = self._classifier.name_root("~") + script.path[1:] if script.path[:2] == "~/" else script.path
+                    self.unread[os.fsdecode(program.file), options].append(script._replace(path=path))
+
+    def read_python_scripts(self) -> None:
+        """Have the interpreters read their scripts, and then those which these start."""
+        while self.unread:
+            (file, options), scripts = self.unread.popitem()
+            command = [file, *options]
+            if scripts and (python := probe_python(command, scripts, folder=self._folder, variables=self._variables)):
+                self._add_python_needs(python)
+
+    def _add_python_needs(self, python: ProbedPython) -> None:
+        self.modules.update(python.packages)
+        sources = (self._classifier.classify(path) for path in (*python.files, *python.own.values()))
+        self.patterns.update(glob.escape(named.path) for named in sources if named)
+        self.patterns.update(list_source_patterns(python.strings, self._classifier))
+        for string in python.commands:
+            # Most strings are messages or single arguments, so one counts only if it begins with a program.
+            if (words := string.strip(" |;&").split()) and self._is_program(words[0]):
+                self.scan(string)
+                self.patterns.update(list_command_patterns(string, self._classifier))
+
+    def _is_program(self, word: str) -> bool:
+        with contextlib.suppress(OSError, ValueError):
+            return self._locate(word) is not None
+        return False
 
     def _add(self, word: str, *, is_called: bool) -> None:
         if word in self.found:
@@ -86,7 +161,7 @@ class _ProgramSearch:
         )
         if is_script:
             first_line, _, code = start[2:].partition(b"\n")
-            self.scan(first_line.decode(errors="replace"))
+            self.scan(first_line.decode(errors="replace"), file)
             if any(SHELLS.matches(name_tool(part)) for part in first_line.split()):
                 self.scan(code.decode(errors="replace"))
 

@@ -16,7 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from meshwit.codec import Codec
-from meshwit.environments.descriptions import SENT_PREFIX, THIS_PYTHON
+from meshwit.environments.descriptions import SENT_PREFIX
 from meshwit.lazy import lazy_module
 from meshwit.model.delivery import JobKind
 from meshwit.model.ids import PeerId
@@ -77,9 +77,7 @@ class PythonJobs:
     async def _list_lacking(self, peer: PeerId, survey: PackageSurvey) -> list[str]:
         if not self._engine.mesh.is_own(peer):
             raise PeerError("that device has another owner")
-        lacking = [pin.name for pin in survey.pins]
-        if survey.python == THIS_PYTHON:
-            lacking = await asyncio.to_thread(_sent_packages.list_lacking, survey.pins)
+        lacking = await asyncio.to_thread(_sent_packages.list_lacking, survey.pins, survey.python)
         has_view = survey.view_arch and not explain_copying(self._engine.capabilities, survey.view_arch)
         if has_view and sum(pin.size for pin in survey.pins if pin.name in lacking) > AT_ONCE_BYTES_MAX:
             return []
@@ -127,7 +125,9 @@ class PythonJobs:
         running = next((job for job in engine.leader_service.jobs if job.id == spec.id), None)
         first = await self._read_first_calls(running, spec) if running and caller.files.runs_at_home else None
         has_views = bool(caller.view) and all(map(self._deliveries.sending.can_share_software, standbys))
-        return find_map_obstacle(caller.files, first, has_views=has_views)
+        left_out = self._deliveries.folders.describe_software(spec.id).left_out if has_views else ""
+        obstacle = find_map_obstacle(caller.files, first, has_views=has_views)
+        return obstacle._replace(caveat=left_out or (spec.delivery.left_out if spec.delivery else ""))
 
     async def _read_first_calls(self, running: RunningJob, spec: JobSpec) -> FirstCalls:
         if running.folder_setup is None or spec.delivery is None or spec.delivery.manifest is None:
@@ -142,7 +142,8 @@ class PythonJobs:
                 return FirstCalls()
         first = await asyncio.to_thread(self._readers[running].read)
         software = self._deliveries.folders.describe_software(spec.id)
-        return first._replace(is_software_sent=software.traced is not None, unsent=software.unsent)
+        is_sent = software.traced is not None and not software.is_pending
+        return first._replace(is_software_sent=is_sent, unsent=software.unsent)
 
 
 def _describe_absent(program: CallerContext, caller: StoredCaller, setup: FolderSetup | None) -> CallerContext:

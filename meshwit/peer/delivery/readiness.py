@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from meshwit.events import Progressed
 from meshwit.model.delivery import DeliveryTerms, NamedProgram
+from meshwit.model.display_text import list_some
 from meshwit.workspace.paths import display_path
 
 LONG_JOB_S: Final = 30.0
@@ -18,36 +19,53 @@ LONG_JOB_S: Final = 30.0
 
 
 class SentSoftware(NamedTuple):
-    """What the standbys have of a job's software.
+    """What the standbys have of a job's software. Programs are given by their words.
 
     Attributes:
         has_named: they have the programs that it names, with their shared libraries.
-        traced: the words of those that an ended run has used, whose other files they have too. None before such a run.
+        traced: those that an ended run has used, whose other files they have too. None before such a run.
         unsent: says which named or used file did not fit; empty if all did.
+        whole: the Pythons that need no run, since they have the library and every package that is known to be needed.
+        packaged: the programs whose packages they have.
+        left_out: completes "an item that needs ..." if they lack some packages.
+        is_pending: more is about to be sent.
     """
 
     has_named: bool = False
     traced: Set[bytes] | None = None
     unsent: str = ""
+    whole: Set[bytes] = frozenset()
+    packaged: Set[bytes] = frozenset()
+    left_out: str = ""
+    is_pending: bool = False
 
 
 class Obstacle(NamedTuple):
-    """Why a job still needs its submitter. If it `is_temporary`, a run that ends there can remove it."""
+    """Why a job still needs its submitter; without a `reason`, it does not.
+
+    Attributes:
+        is_temporary: the reason can go away while the job runs.
+        caveat: completes "an item that needs ..." if a job without a reason is known to lack something.
+    """
 
     reason: str = ""
     is_temporary: bool = False
+    caveat: str = ""
+
+
+SENDING: Final = Obstacle("its software is still being sent", is_temporary=True)
+
+
+def describe_protection(standbys: str, device: str, caveat: str) -> str:
+    """Return the promise that a job can end without its submitter."""
+    promise = f"the job is stored on {standbys} too, so {device} may be switched off"
+    return f"{promise}; an item waits for it if it needs {caveat}" if caveat else promise
 
 
 def is_long(elapsed_s: float, progress: Progressed | None) -> bool:
     """Whether a job is expected to last over `LONG_JOB_S`. The low estimate counts, since first items are slow."""
     expected_s = progress.at + (progress.remaining_low_s or 0.0) if progress else 0.0
     return max(elapsed_s, expected_s) > LONG_JOB_S
-
-
-def can_send_untraced(programs: Sequence[NamedProgram]) -> bool:
-    """Whether to send programs before a run has shown their files. Half an interpreter would hide the standby's own."""
-    deciding = [program for program in programs if not program.is_system] or programs
-    return all(program.is_standalone for program in deciding)
 
 
 def find_obstacle(
@@ -61,25 +79,38 @@ def find_obstacle(
         has_platform: one of them has its operating system and architecture.
     """
     if (reason := terms.obstacle or sent.unsent) or terms.programs is None:
-        return Obstacle(reason)
+        return Obstacle(reason, caveat=terms.left_out)
     for program in terms.programs:
         if program.is_binary and program.is_in_folder and not has_platform:
             return Obstacle(f"`{display_path(program.word)}` is compiled for another system or architecture")
-    unknown = [program for program in terms.programs if not program.is_standalone]
-    if has_views and sent.has_named:
-        if sent.traced is not None:
-            unknown = [program for program in unknown if program.is_called and program.word not in sent.traced]
-    elif missing:
-        return Obstacle(f"`{display_path(min(missing))}` is not installed there", has_views)
-    elif terms.names_outside:
-        return Obstacle("it names files outside its folder", has_views)
-    else:
-        unknown = [program for program in unknown if not program.is_system]
-    if not unknown:
+    if has_views and sent.is_pending:
+        return SENDING
+    if not (has_views and sent.has_named):
+        return _find_obstacle_of_copies(terms, terms.programs, missing)
+    unknown = [program for program in terms.programs if not (program.is_standalone or program.word in sent.whole)]
+    if unknown and sent.traced is None:
+        # A run that lacks a file of the system's packages is repeated in a copy, with those of its device.
+        may_use_copies = all(program.is_system or program.is_in_folder for program in terms.programs)
+        if not may_use_copies or _find_obstacle_of_copies(terms, terms.programs, missing).reason:
+            return Obstacle(_describe_unknown(unknown[0]), is_temporary=True)
         return Obstacle()
-    if not unknown[0].file:
-        return Obstacle("it computes the name of a program", has_views)
-    name = display_path(unknown[0].word)
-    if has_views and sent.traced is not None:
-        return Obstacle(f"the command or a script that it runs names `{name}`, whose files no first run has used", True)
-    return Obstacle(f"`{name}` may load files that have not been sent", has_views)
+    covered = sent.packaged & (sent.traced or set())
+    partial = [f"`{display_path(each.word)}`" for each in unknown if each.is_called and each.word not in covered]
+    caveats = [sent.left_out, f"files of {list_some(partial)} that no run has used yet" if partial else ""]
+    return Obstacle(caveat=", or ".join(filter(None, caveats)))
+
+
+def _find_obstacle_of_copies(terms: DeliveryTerms, programs: Sequence[NamedProgram], missing: Set[bytes]) -> Obstacle:
+    if missing:
+        return Obstacle(f"`{display_path(min(missing))}` is not installed there")
+    if terms.names_outside:
+        return Obstacle("it names files outside its folder")
+    if unknown := [program for program in programs if not (program.is_standalone or program.is_system)]:
+        return Obstacle(_describe_unknown(unknown[0]))
+    return Obstacle(f"its Python imports {list_some(terms.modules)}, which may not be there" if terms.modules else "")
+
+
+def _describe_unknown(program: NamedProgram) -> str:
+    if not program.file:
+        return "it computes the name of a program"
+    return f"`{display_path(program.word)}` may load files that have not been sent"

@@ -18,7 +18,7 @@ from meshwit.lang.runtime.job_tasks import list_calls_in_folder
 from meshwit.model.delivery import DeliveryTerms, JobKind, ScriptDetails
 from meshwit.named_paths.classifier import PathClassifier
 from meshwit.named_paths.script_strings import list_patterns, list_strings
-from meshwit.peer.delivery.named_programs import find_programs
+from meshwit.peer.delivery.named_programs import find_software
 from meshwit.plugins.registry import OWN
 from meshwit.plugins.variables.options import ProcessingOptions, ProcessingOptionsType, make_options
 from meshwit.programs.run_preparation import CallerFolder
@@ -66,32 +66,40 @@ class ScriptInputs:
         requirements = list_requirements(self._script, self._job)
         return DeliveryTerms(JobKind.SCRIPT, self.details.out, (stored.hash, stored.size), requirements=requirements)
 
-    def add_programs(self, terms: DeliveryTerms, folder: Path, variables: Mapping[str, str]) -> DeliveryTerms:
-        """Add the programs that any string may name to the terms, if the job runs some."""
-        if not self.runs_programs:
-            return terms
-        for call in list_calls_in_folder(self._script, self._job):
-            if call.activity.runs_program:
-                line = self._script.line_of(call.span)
-                terms = replace(terms, obstacle=f"the program in line {line} runs only where the job was submitted")
-        for node in nodes_of(self._script, self._job):
-            if isinstance(node, ir.Invoke) and node.activity.runs_program and _may_have_live_paths(node):
-                terms = replace(terms, obstacle=f"the program in line {self._script.line_of(node.span)} has live files")
-        programs = find_programs(self._strings[:_COMMANDS_MAX], folder, variables)
-        files = {os.fsdecode(program.file) for program in programs}
-        patterns = (pattern for pattern in self._list_patterns(folder, variables) if pattern not in files)
-        return replace(terms, programs=programs, names_outside=matches_outside_input(patterns, folder))
-
-    def describe_folder(self, folder: Path, store: BlobSource, variables: Mapping[str, str]) -> FolderManifest:
-        """Return a manifest without entries."""
+    def describe(
+        self, terms: DeliveryTerms, folder: Path, store: BlobSource, variables: Mapping[str, str]
+    ) -> tuple[DeliveryTerms, FolderManifest]:
+        """Add the software that any string may name to the terms, and return them with a manifest without entries."""
         real = Path(os.path.realpath(folder))
-        return FolderManifest(
+        patterns = list(self._list_patterns(real, variables))
+        if self.runs_programs:
+            software = find_software(self._strings[:_COMMANDS_MAX], real, variables)
+            files = {os.fsdecode(program.file) for program in software.programs}
+            patterns += software.patterns
+            terms = replace(
+                terms,
+                obstacle=self._find_home_program(),
+                programs=software.programs,
+                modules=software.modules,
+                names_outside=matches_outside_input((each for each in patterns if each not in files), real),
+            )
+        return terms, FolderManifest(
             os.fsencode(real.as_posix()),
-            list(map(os.fsencode, dict.fromkeys(self._list_patterns(real, variables)))),
+            list(map(os.fsencode, dict.fromkeys(patterns))),
             traits=CallerFolder(real, store, variables).traits,
             has_unknown_outputs=bool(self.details.out),
             protects_edits=True,
         )
+
+    def _find_home_program(self) -> str:
+        """Describe a program that only the submitter's device can run, if there is one."""
+        for node in nodes_of(self._script, self._job):
+            if isinstance(node, ir.Invoke) and node.activity.runs_program and _may_have_live_paths(node):
+                return f"the program in line {self._script.line_of(node.span)} has live files"
+        for call in list_calls_in_folder(self._script, self._job):
+            if call.activity.runs_program:
+                return f"the program in line {self._script.line_of(call.span)} runs only where the job was submitted"
+        return ""
 
     @cached_property
     def _strings(self) -> list[str]:

@@ -21,7 +21,7 @@ from meshwit.peer.delivery.messages import JobId, SendingView
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.leader.steps.eligibility import left_to_worker, with_programs
 from meshwit.peer.leader.steps.step_settings import StepSettings
-from meshwit.peer.protocol.peer_calls import PROTECTS_JOBS
+from meshwit.peer.protocol.peer_calls import PROTECTS_JOBS, TAKES_PACKAGES
 from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.takeover_handler import CannotLeadError
@@ -70,6 +70,10 @@ class InputSending:
             await asyncio.to_thread(self._check_room, blobs, has_folder=spec.has_folder)
         self._receiving[spec.id] = blobs
         try:
+            for blob in spec.delivery.package_blobs if spec.delivery else ():
+                await self._give_way(blob)
+                if await engine.services.blobs.fetch([blob], holders):
+                    break
             if failure := await engine.services.blobs.fetch(blobs, holders):
                 raise CannotLeadError(failure)
         finally:
@@ -114,6 +118,10 @@ class InputSending:
         """Whether a peer could take the folder of a running job, or the programs of a scheduled one."""
         return self._engine.mesh.is_own(peer) and PROTECTS_JOBS in self._find_capabilities(peer)
 
+    def takes_packages(self, peer: PeerId) -> bool:
+        """Whether a peer knows the whole packages of a scheduled job."""
+        return TAKES_PACKAGES in self._find_capabilities(peer)
+
     def can_share_software(self, peer: PeerId) -> bool:
         """Whether a peer can run programs that this device has sent ahead."""
         own, other = self._engine.capabilities, self._find_capabilities(peer)
@@ -156,7 +164,20 @@ class InputSending:
             raise PeerError("belongs to another person")
         return await asyncio.to_thread(lambda: [word for word in words if not shutil.which(os.fsdecode(word))])
 
-    async def send_slowly(self, job: str, blobs: list[BlobRef], standby: PeerId) -> str:
+    async def offer_to_standbys(self, job: str, blobs: list[BlobRef]) -> str:
+        """Send blobs slowly that the job is about to refer to. Returns the error if every standby refuses them.
+
+        A standby stores no results while it fetches the blobs of a record. One that fails alone, or whose meshwit is
+        too old for this, gets them in that way.
+        """
+        self._replication.stored_jobs.pins.add(job, (name for name, _ in blobs))
+        standbys = list(filter(self.can_protect, ready := self.list_ready(job)))
+        failures = [await self._send_slowly(job, blobs, standby) for standby in standbys]
+        if failures and all(failures) and ready == self.list_ready(job):
+            return f"{self._engine.mesh.name_of(standbys[0])}: {failures[0]}"
+        return ""
+
+    async def _send_slowly(self, job: str, blobs: list[BlobRef], standby: PeerId) -> str:
         """Have a standby fetch files of a running job, behind those of tasks. Returns the error, if any."""
         try:
             for first in range(0, len(blobs), _OFFERED_MAX):
@@ -174,14 +195,18 @@ class InputSending:
             await asyncio.to_thread(self._check_room, offer.blobs, has_folder=True)
         except CannotLeadError as reason:
             raise PeerError(str(reason)) from None
-        for name, size in offer.blobs:
-            while engine.is_fetching:
-                await asyncio.sleep(_GIVE_WAY_S)
+        for blob in offer.blobs:
+            await self._give_way(blob)
             if offer.job not in stored.specs or self._replication.is_over(offer.job):
                 return
-            if failure := await engine.services.blobs.fetch([(name, size)], [peer]):
+            if failure := await engine.services.blobs.fetch([blob], [peer]):
                 raise PeerError(failure)
-            stored.pins.add(offer.job, [name])
+            stored.pins.add(offer.job, [blob[0]])
+
+    async def _give_way(self, blob: BlobRef) -> None:
+        """Wait until nothing else is being fetched, unless this blob is here already."""
+        while self._engine.is_fetching and self._engine.blobs.find(*blob) is None:
+            await asyncio.sleep(_GIVE_WAY_S)
 
     def _check_room(self, blobs: Sequence[BlobRef], *, has_folder: bool) -> None:
         total = sum(size for _, size in blobs)

@@ -30,7 +30,8 @@ from meshwit.programs.run_preparation import CallerFolder, CommandOptions, Prepa
 from meshwit.programs.settlement import SettledRun, Settlement, list_run_warnings
 from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet, drop_tool_state
 from meshwit.workspace.ahead.change_sets import ChangeSet, RecordedRun
-from meshwit.workspace.ahead.folder_setup import RUN_ENDED, FolderSetup
+from meshwit.workspace.ahead.folder_setup import FolderSetup
+from meshwit.workspace.ahead.run_traces import RUN_ENDED, list_trace_entries
 from meshwit.workspace.commits.destination import NO_RECORD, CompletionRecord
 from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
 from meshwit.workspace.entries import Entries, EntryKind, StoredContent
@@ -59,6 +60,8 @@ class RecordedRuns(StepRuns):
         super().__init__(context, step.arguments_of)
         self._step, self._setup, self._log = step, setup, log
         self._traced = 0
+        self._traced_elsewhere: int | None = None
+        self._has_trace = False
         self._isolated: set[int] = set()
 
     @cached_property
@@ -118,6 +121,11 @@ class RecordedRuns(StepRuns):
         given = {Audience.HOME: setup.variables, Audience.OWNER: setup.shared_variables}.get(audience, {})
         self._traced += audience is Audience.HOME
         is_traced = audience is Audience.HOME and self._traced <= TRACED_RUNS
+        if setup.trace and request.view and audience is Audience.OWNER and not self._expects_trace():
+            # This device may stay busy with another job. The cache decides for itself whether its runs are traced.
+            self._traced_elsewhere = number
+            view = replace(request.view, shares_software=False)
+            request = request if prepared.wants_cache else replace(request, view=view, traces_inputs=True)
         request = replace(
             request,
             umask=request.umask if setup.umask is None else setup.umask,
@@ -126,6 +134,22 @@ class RecordedRuns(StepRuns):
             trace=os.fsencode(setup.trace) if setup.trace and is_traced else b"",
         )
         return prepared._replace(packed=(msgspec.msgpack.encode(request), prepared.packed[1]))
+
+    def _expects_trace(self) -> bool:
+        """Whether a traced run has ended, or is under way."""
+        return self._has_trace or any(
+            prepared.audience is Audience.HOME or number == self._traced_elsewhere
+            for (number, _), prepared in self._attempts.items()
+        )
+
+    def _extend_trace(self, prepared: PreparedRun, reply: RunReply) -> None:
+        """Note that a traced run has ended. One on another device brings its entries along."""
+        is_at_home = bool(unpack(prepared.packed, RunRequest).trace)
+        inputs = reply.inputs if prepared.audience is Audience.OWNER and not self._has_trace else None
+        if self._setup.trace and reply.observations is not None and (is_at_home or (inputs and inputs.paths)):
+            self._has_trace = True
+            with self._setup.trace.open("ab", 0) as file:
+                file.write((list_trace_entries(inputs) if inputs else b"") + RUN_ENDED)
 
     def _identify(self, number: int) -> tuple[bytes, int]:
         """The key and the generation of a `RecordedRun`."""
@@ -187,9 +211,7 @@ class RecordedRuns(StepRuns):
             self._courses[number] = self._settlement.policy.start._replace(replaceable=left)
             return RunVerdict(RunEnd.REPEAT, f"failed: {outcome.reply.failure}")
         self._courses.pop(number, None)
-        if reply.observations is not None and (trace := unpack(prepared.packed, RunRequest).trace):
-            with open(trace, "ab", 0) as file:
-                file.write(RUN_ENDED)
+        self._extend_trace(prepared, reply)
         self._report(number, prepared, outcome)
         return self._conclude(number, outcome.reply)
 

@@ -20,6 +20,7 @@ from meshwit.blob import BlobSource
 from meshwit.workspace.ahead.manifest import OMITTED_FOLDER, FolderManifest, list_blobs, load_manifest
 from meshwit.workspace.entries import (
     ABSENT_ENTRY,
+    BundledContent,
     Content,
     Entries,
     EntryKind,
@@ -69,6 +70,8 @@ class ChangeSet(msgspec.Struct, frozen=True, omit_defaults=True):
         software: a `SoftwareManifest` that adds to it.
         inputs: the blobs to which those two refer.
         is_carried: it repeats changes of an earlier term that the records lack; see `losing_terms`.
+        is_package: its `software` has only the files of one package, so its blobs serve every job that needs that. A
+            later set adds their folders and the profile.
     """
 
     stamp: bytes = msgspec.field(default_factory=lambda: uuid.uuid4().bytes)
@@ -80,16 +83,17 @@ class ChangeSet(msgspec.Struct, frozen=True, omit_defaults=True):
     software: StoredContent | None = None
     inputs: list[StoredContent] = []
     is_carried: bool = False
+    is_package: bool = False
 
     @property
     def outputs(self) -> list[StoredContent]:
         """The blobs that delivery needs."""
-        described = filter(None, (self.base, self.software))
+        described = () if self.is_package else filter(None, (self.base, self.software))
         return [*list_blobs(self.changes), *(self.run.outputs if self.run else ()), *described]
 
 
 class SoftwareManifest(msgspec.Struct, frozen=True):
-    """The further files that the first runs have used, with which a standby can serve a file view.
+    """The further files that a job names or uses, with which a standby can serve a file view.
 
     Attributes:
         read_only: paths that the caller may not change.
@@ -135,8 +139,26 @@ def decode_sets(encoded: Iterable[bytes]) -> Iterator[ChangeSet]:
     return (msgspec.msgpack.decode(data, type=ChangeSet) for data in encoded)
 
 
+def list_package_blobs(sets: Iterable[ChangeSet]) -> list[tuple[str, int]]:
+    """Return the blobs of those sets that hold packages, in their order."""
+    return list({(blob.hash, blob.size): None for each in sets if each.is_package for blob in each.inputs})
+
+
+def _leave_stored(entries: Entries, encoded: bytes, blob: StoredContent) -> Iterator[tuple[bytes, PathEntry]]:
+    """Yield entries that refer to their contents within their encoding. Those of all packages could fill the memory."""
+    offset = 0
+    for path, entry in entries.items():
+        if entry.kind is EntryKind.FILE and isinstance(entry.content, bytes) and (length := len(entry.content)):
+            offset = encoded.index(entry.content, offset)
+            entry = replace(entry, content=BundledContent(blob.hash, blob.size, offset, length))
+        yield path, entry
+
+
 class FolderState:
     """A folder after some of a job's change sets. Methods raise OSError and ValueError.
+
+    Args:
+        with_packages: include the files of whole packages, which are many, and which only a stand-in needs.
 
     Attributes:
         paths: all that is known.
@@ -145,14 +167,14 @@ class FolderState:
         is_incomplete: there have been any.
     """
 
-    def __init__(self, store: BlobSource) -> None:
+    def __init__(self, store: BlobSource, *, with_packages: bool = False) -> None:
         self.manifest = FolderManifest(b"")
         self.software: SoftwareManifest | None = None
         self.read_only: set[bytes] = set()
         self.paths: dict[bytes, PathState] = {}
         self.changed: dict[bytes, PathState] = {}
         self.is_stale = self.is_incomplete = False
-        self._store = store
+        self._store, self._with_packages = store, with_packages
         self._seen: set[object] = set()
 
     def has(self, change_set: ChangeSet) -> bool:
@@ -167,8 +189,8 @@ class FolderState:
         if change_set.base is not None:
             self.manifest, self.software, self.is_stale = load_manifest(change_set.base, self._store), None, False
             self.paths = {path: PathState(entry, []) for path, entry in self.manifest.entries.items()}
-        if change_set.software is not None:
-            self._add_software(change_set.software)
+        if change_set.software is not None and (self._with_packages or not change_set.is_package):
+            self._add_software(change_set.software, is_package=change_set.is_package)
         self.is_stale |= change_set.is_incomplete
         self.is_incomplete |= change_set.is_incomplete
         # All changes refer to the state before the set, as in a swap, so none is stored until all are known.
@@ -185,13 +207,15 @@ class FolderState:
         is_unknown = nearest.kind is EntryKind.OMITTED if nearest else path.startswith(b"/")
         return PathState(PathEntry(EntryKind.OMITTED, is_file=True) if is_unknown else ABSENT_ENTRY, [])
 
-    def _add_software(self, content: StoredContent) -> None:
+    def _add_software(self, content: StoredContent, *, is_package: bool) -> None:
         with open_content(content, self._store) as file:
-            self.software = msgspec.msgpack.decode(file.read(), type=SoftwareManifest)
+            encoded = file.read()
+        self.software = msgspec.msgpack.decode(encoded, type=SoftwareManifest)
         self.read_only.update(self.software.read_only)
+        entries = self.software.entries
         self.paths |= {
             path: PathState(entry, [])
-            for path, entry in self.software.entries.items()
+            for path, entry in (_leave_stored(entries, encoded, content) if is_package else entries.items())
             # Whether it was read before or after a change is unknown.
             if self.find(path).entry.kind is EntryKind.OMITTED
             and (path not in self.changed or entry.kind is EntryKind.FOLDER)

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final, NamedTuple
-
-RUN_ENDED: Final = b"e/\0"
-"""The entry of a trace that follows each of its runs."""
+from typing import NamedTuple
 
 
 class FolderSetup(NamedTuple):

@@ -6,6 +6,7 @@ Folders are listed too. Their names prove to a view that a file is absent, where
 from __future__ import annotations
 
 import glob
+import itertools
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -48,16 +49,27 @@ _LINKS_MAX: Final = 40
 
 def list_program_files(programs: Iterable[bytes], variables: Mapping[str, str]) -> Iterator[bytes]:
     """Yield the real paths of programs, of their libraries and locales, and of the links that lead to them."""
-    library_path, known = os.fsencode(variables.get("LD_LIBRARY_PATH", "")), set[bytes]()
-    paths = list(map(os.fsencode, _list_settings(variables)))
     modules = [file for pattern in _NAME_MODULES for file in glob.glob(os.fsencode(pattern))]
-    for program in (*programs, *modules):
-        paths.append(program)
-        for part, _ in list_loaded_parts(os.path.realpath(program), library_path, known):
-            paths += [part, *list_search_folders(part, library_path)]
-    for path in filter(os.path.isabs, dict.fromkeys(paths)):
-        yield from _follow_links(path)
-        yield from map(os.path.realpath, glob.glob(glob.escape(path) + b"/glibc-hwcaps/**", recursive=True))
+    yield from follow_paths(map(os.fsencode, _list_settings(variables)))
+    yield from list_libraries((*programs, *modules), variables)
+
+
+def list_libraries(files: Iterable[bytes], variables: Mapping[str, str]) -> Iterator[bytes]:
+    """Yield the real paths that lead to some files, and to the libraries of those that are binaries."""
+    library_path, known = os.fsencode(variables.get("LD_LIBRARY_PATH", "")), set[bytes]()
+    paths, folders = [], {}
+    for file in files:
+        paths.append(file)
+        for part, _ in list_loaded_parts(os.path.realpath(file), library_path, known):
+            paths.append(part)
+            folders |= dict.fromkeys(list_search_folders(part, library_path))
+    variants = (glob.glob(glob.escape(folder) + b"/glibc-hwcaps/**", recursive=True) for folder in folders)
+    return follow_paths((*paths, *folders, *itertools.chain.from_iterable(variants)))
+
+
+def follow_paths(paths: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield each path that the kernel visits on its way to those of some paths that are absolute."""
+    return (step for path in filter(os.path.isabs, dict.fromkeys(paths)) for step in _follow_links(path))
 
 
 def _list_settings(variables: Mapping[str, str]) -> Iterator[str]:
@@ -73,7 +85,6 @@ def _list_settings(variables: Mapping[str, str]) -> Iterator[str]:
 
 
 def _follow_links(path: bytes) -> Iterator[bytes]:
-    """Yield each path that the kernel visits on its way to a file."""
     reached, names, links = b"/", path.split(b"/"), 0
     while names and links < _LINKS_MAX:
         yield (step := os.path.normpath(os.path.join(reached, names.pop(0))))

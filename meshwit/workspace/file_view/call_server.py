@@ -43,7 +43,7 @@ from meshwit.system.mounting import launcher
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths
 from meshwit.system.mounting.forked_launcher import DEVICE_ROOT
 from meshwit.system.mounting.launcher_client import LauncherLink, build_command
-from meshwit.workspace.ahead.folder_setup import RUN_ENDED
+from meshwit.workspace.ahead.run_traces import RUN_ENDED
 from meshwit.workspace.credentials import list_stores, locate_own_store, map_local_paths
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.file_view.batches.commit_queue import CommitQueue

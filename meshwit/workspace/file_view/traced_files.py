@@ -8,12 +8,11 @@ from typing import TYPE_CHECKING, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.workspace.ahead.run_traces import LOOKED_UP, READ
 from meshwit.workspace.file_view.caller_files import CallerFiles
 from meshwit.workspace.file_view.queries import FolderNames
 from meshwit.workspace.observations import FileStatus
 
-LOOKED_UP, READ = b"s", b"r"
-"""Each entry of a trace is one of these, a path, and a NUL byte."""
 _ENTRIES_MAX: Final = 200_000
 
 

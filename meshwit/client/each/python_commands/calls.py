@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.named_paths.command_needs import CommandNeeds
+from meshwit.pycall.interpreters.command_lines import INTERPRETER
 
-_INTERPRETER: Final = re.compile(r"(?i)(?:python(?:3(?P<minor>\.\d+t?)?)?|(?P<launcher>py))(?:\.exe)?")
 _LAUNCHER_OPTION: Final = re.compile(r"-(3|V:).*")
 _WRAPPERS: Final = frozenset({"env", "nice", "nohup", "stdbuf", "time", "timeout", "xargs"})
 _CHANGES_PATH: Final = re.compile(r"\bPATH=|\bactivate\b")
@@ -54,8 +54,8 @@ def find_python_calls(needs: CommandNeeds) -> list[PythonCall]:
 
 def _read_call(words: Sequence[str]) -> PythonCall | None:
     if os.path.basename(words[0]) in _WRAPPERS:
-        words = next((words[at:] for at, word in enumerate(words) if _INTERPRETER.fullmatch(word)), words)
-    found = _INTERPRETER.fullmatch(os.path.basename(words[0]))
+        words = next((words[at:] for at, word in enumerate(words) if INTERPRETER.fullmatch(word)), words)
+    found = INTERPRETER.fullmatch(os.path.basename(words[0]))
     if found is None or (found["launcher"] and os.sep == "/"):
         return None
     count = 2 if found["launcher"] and words[1:] and _LAUNCHER_OPTION.fullmatch(words[1]) else 1

@@ -4,20 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import io
-import json
 import os
-import re
-import subprocess
-import tempfile
 import zipfile
 from collections.abc import Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
-import meshwit
 from meshwit.client.each.python_commands.calls import PythonCall, read_shebang
 from meshwit.environments.caller import describe_interpreter, editable_metadata, package_folders
 from meshwit.environments.descriptions import RUNS_PYTHON_COMMANDS, CallerPython, DeclaredNeeds, PythonCommand
@@ -25,29 +19,10 @@ from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.programs.portability.git_tools import find_program
 from meshwit.pycall.caller_context import CallerContext
 from meshwit.pycall.caller_state.module_archive import archive_of
+from meshwit.pycall.interpreters.command_lines import read_arguments
+from meshwit.pycall.interpreters.probing import ProbedPython, probe_python
 from meshwit.requirements.expressions import parse_requirement
 from meshwit.requirements.installed_programs import PROGRAM, conditions
-
-PROBE_S_MAX: Final = 30.0
-"""A virus scanner can delay the first start of an interpreter by several seconds."""
-_PROBE: Final = Path(__file__).with_name("probe.py")
-_OPTIONS: Final = re.compile(r"(?s)-(?P<flags>[^-cmWX]*)(?:(?P<letter>[cmWX])(?P<value>.*))?")
-_CHANGES_SEARCH: Final = "EIsS"
-
-
-class _Answer(msgspec.Struct):
-    """What `probe` prints; see `ScriptImports` for the modules."""
-
-    implementation: str
-    version: str
-    executable: str
-    prefix: str
-    is_virtual: bool
-    path: list[str]
-    packages: list[str]
-    required: list[str]
-    missing: list[str]
-    own: dict[str, str]
 
 
 class PythonOffer:
@@ -86,7 +61,7 @@ class PythonOffer:
             return None  # the script is meant for the packages of the devices that the job asks for
         return self._describe(answers)
 
-    def _describe(self, answers: Sequence[_Answer]) -> CallerPython:
+    def _describe(self, answers: Sequence[ProbedPython]) -> CallerPython:
         first = answers[0]
         project = Path(first.prefix).parent if first.is_virtual else None
         python, versions = describe_interpreter(first.version, first.executable, package_folders(first.path), project)
@@ -128,41 +103,9 @@ class PythonOffer:
         return ()
 
 
-def _ask(call: PythonCall) -> _Answer | None:
+def _ask(call: PythonCall) -> ProbedPython | None:
     if (program := find_program(call.interpreter[0])) is None:
         return None
-    options, script, source = _read_arguments(call.arguments)
-    request = {"root": str(Path(meshwit.__path__[0]).parent), "scripts": [(script, source)] if script else []}
-    try:
-        with tempfile.TemporaryDirectory(prefix="meshwit-") as folder:
-            # Windows' `py` chooses the interpreter by the first line of the script.
-            shebang = read_shebang(script) if os.sep == "\\" else ""
-            (probe := Path(folder, "probe.py")).write_bytes(os.fsencode(f"#!{shebang}\n") + _PROBE.read_bytes())
-            printed = subprocess.run(
-                [program, *call.interpreter[1:], *options, str(probe)],
-                input=json.dumps(request).encode(),
-                capture_output=True,
-                timeout=PROBE_S_MAX,
-                check=True,
-            ).stdout
-        return msgspec.json.decode(printed.rstrip().rpartition(b"\n")[2], type=_Answer)
-    except (OSError, ValueError, subprocess.SubprocessError, msgspec.MsgspecError):
-        return None
-
-
-def _read_arguments(arguments: Sequence[str]) -> tuple[list[str], str, str | None]:
-    """Return the options that change where modules are found, the script, and the source that stands for it, if any."""
-    options: list[str] = []
-    words = iter(arguments)
-    for word in words:
-        if not word.startswith("-"):
-            return options, word, None
-        if word == "-" or (found := _OPTIONS.fullmatch(word)) is None:
-            break
-        options += [f"-{flag}" for flag in found["flags"] if flag in _CHANGES_SEARCH]
-        value = found["letter"] and (found["value"] or next(words, ""))
-        if found["letter"] == "c":
-            return options, "-c", value
-        if found["letter"] == "m":
-            return options, "-m", f"import {value}\nif __name__: import {value}.__main__"
-    return options, "", None
+    options, script = read_arguments(call.arguments)
+    shebang = read_shebang(script.path) if script and os.sep == "\\" else ""
+    return probe_python([program, *call.interpreter[1:], *options], [script] if script else [], shebang=shebang)

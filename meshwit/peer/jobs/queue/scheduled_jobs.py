@@ -158,7 +158,7 @@ class ScheduledJobs:
             view = await self.deliveries.sending.describe_job(job)
             if spec := self._replicated.replication.stored_jobs.specs.get(job):
                 obstacle = await self.deliveries.find_obstacle(spec, self.deliveries.sending.list_ready(job))
-                view = msgspec.structs.replace(view, obstacle=obstacle.reason, awaits_run=obstacle.is_temporary)
+                view = view.with_obstacle(obstacle)
             return msgspec.structs.replace(
                 view,
                 awaits_software=self.deliveries.folders.awaits_software(job),
@@ -175,7 +175,7 @@ class ScheduledJobs:
             refused={device: state.error for device, state in others.items() if state.error},
         )
         obstacle = await self.deliveries.find_obstacle(spec, ready, is_plan=True)
-        return msgspec.structs.replace(view, obstacle=obstacle.reason, awaits_run=obstacle.is_temporary)
+        return view.with_obstacle(obstacle._replace(is_temporary=False))  # no run precedes its start
 
     def is_waiting(self, job: str) -> bool:
         """True for the id of a plan with a run left."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ast
 import importlib.util
+import re
 import sys
 from collections.abc import Iterator
 from importlib.machinery import ModuleSpec, PathFinder
@@ -15,6 +16,10 @@ from pathlib import Path
 from meshwit.pycall.own_code import is_own_file
 
 _STANDARD = frozenset(getattr(sys, "stdlib_module_names", ()))
+_STARTERS = re.compile(
+    r"subprocess|os\.(system|popen|exec[lv]p?e?|spawn[lv]p?e?|posix_spawnp?)|asyncio\.create_subprocess_\w+"
+)
+"""The names by which the standard library starts a program."""
 
 
 class ScriptImports:
@@ -28,7 +33,8 @@ class ScriptImports:
         required: the top-level modules that the script imports unconditionally; some may be `missing`.
         own: the file or folder of each of the caller's top-level modules that is not beside the script.
         files: the sources that were read.
-        strings: their string constants.
+        strings: their string constants, except docstrings. An f-string also counts whole, with `{}` for its fields.
+        commands: those in the sources that can start a program.
     """
 
     def __init__(self, script: Path, source: str | None = None) -> None:
@@ -36,6 +42,7 @@ class ScriptImports:
         self.own: dict[str, Path] = {}
         self.files = [script.absolute()]
         self.strings: set[str] = set()
+        self.commands: set[str] = set()
         self._beside = str(script.absolute().parent)
         self._specs: dict[str, ModuleSpec | None] = {}
         try:
@@ -51,12 +58,23 @@ class ScriptImports:
         self.packages += self.missing
 
     def _read(self, tree: ast.AST, package: str) -> None:
+        strings, names = set(), set()
         for node in _executed_nodes(tree):
             if isinstance(node, ast.Constant) and isinstance(node.value, str):
-                self.strings.add(node.value)
+                strings.add(node.value)
+            elif isinstance(node, ast.JoinedStr):
+                strings.add(
+                    "".join(str(part.value) if isinstance(part, ast.Constant) else "{}" for part in node.values)
+                )
+            elif isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name):
+                names.add(f"{node.value.id}.{node.attr}")
             for name in _imported_by(node, package):
+                names.add(name)
                 if name.partition(".")[0] not in (*_STANDARD, "__main__"):
                     self._find(name)
+        self.strings |= strings
+        if any(map(_STARTERS.fullmatch, names)):
+            self.commands |= strings
 
     def _find(self, name: str) -> ModuleSpec | None:
         if name not in self._specs:
@@ -91,13 +109,15 @@ class ScriptImports:
             self.files.append(file)
             try:
                 self._waiting.append((ast.parse(file.read_bytes(), file), package))
-            except SyntaxError:  # the training reports it if it imports this module
+            except SyntaxError:  # the script reports it if it imports this module
                 return
 
 
 def _executed_nodes(tree: ast.AST) -> Iterator[ast.AST]:
     nodes = [tree]
     for node in nodes:
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):  # a docstring
+            continue
         yield node
         is_for_types = isinstance(node, ast.If) and ast.unparse(node.test).endswith("TYPE_CHECKING")
         nodes += node.orelse if isinstance(node, ast.If) and is_for_types else ast.iter_child_nodes(node)

@@ -1,7 +1,7 @@
 """Prints what an interpreter has, and what a command's scripts import, without running any of them.
 
 It runs in the command's interpreter, since only that knows its own syntax and import hooks. That may be Python 3.9,
-and may lack meshwit. The request arrives on stdin; see `offer`.
+and may lack meshwit. The request arrives on stdin; see `probing`.
 """
 
 from __future__ import annotations
@@ -25,9 +25,21 @@ def _load(root: str, name: str) -> Any:
     return module
 
 
+def _list_data() -> list[str]:
+    """Return where the standard library looks for media types, time zones and certificates."""
+    paths = list(importlib.import_module("mimetypes").knownfiles)
+    with contextlib.suppress(ImportError):
+        paths += importlib.import_module("zoneinfo").TZPATH
+    with contextlib.suppress(ImportError):
+        defaults = importlib.import_module("ssl").get_default_verify_paths()
+        paths += filter(None, (defaults.cafile, defaults.capath))
+    return paths
+
+
 def _describe(root: str, scripts: list[tuple[str, str | None]]) -> dict[str, object]:
+    loaded = [getattr(module, "__file__", None) for name, module in list(sys.modules.items()) if name != "__main__"]
     _load(root, "meshwit.pycall.own_code")
-    reader = _load(root, "meshwit.client.training.script_imports")
+    reader = _load(root, "meshwit.pycall.interpreters.script_imports")
     found = []
     for path, source in scripts:
         with contextlib.suppress(OSError, ValueError):  # the run reports it
@@ -38,11 +50,18 @@ def _describe(root: str, scripts: list[tuple[str, str | None]]) -> dict[str, obj
         "executable": sys.executable,
         "prefix": sys.prefix,
         "is_virtual": sys.prefix != sys.base_prefix,
-        "path": sys.path,
+        "path": [entry for entry in sys.path if entry != os.path.dirname(os.path.realpath(__file__))],
+        "library": os.path.dirname(contextlib.__file__),
+        "cache_tag": sys.implementation.cache_tag or "",
+        "start_files": [file for file in loaded if isinstance(file, str)],
+        "data": [] if scripts else _list_data(),
         "packages": [name for imports in found for name in imports.packages],
         "required": [name for imports in found for name in imports.required],
         "missing": [name for imports in found for name in imports.missing],
         "own": {name: str(path) for imports in found for name, path in imports.own.items()},
+        "files": [str(file) for imports in found for file in imports.files],
+        "strings": sorted({string for imports in found for string in imports.strings}),
+        "commands": sorted({string for imports in found for string in imports.commands}),
     }
 
 

@@ -1,0 +1,56 @@
+"""Decides how many of a caller's packages a job takes along, and which go first."""
+
+from __future__ import annotations
+
+import enum
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from packaging.utils import canonicalize_name
+
+from meshwit.blob import size_text
+from meshwit.environments.inventory import Inventory
+from meshwit.model.display_text import list_some
+from meshwit.model.sizes import parse_size
+
+PACKAGE_BYTES_MAX: Final = 10**9
+"""Wi-Fi of 50 Mbit/s carries this in three minutes, and it holds a usual scientific environment."""
+LIMIT_VARIABLE: Final = "MESHWIT_PACKAGE_LIMIT"
+
+
+class Need(enum.IntEnum):
+    """How likely a job is to need a package. The lowest goes first."""
+
+    USED = 0
+    OPTIONAL = 1
+    """It belongs to an extra of a used package, which may import it unasked."""
+    UNKNOWN = 2
+
+
+def find_limit(variables: Mapping[str, str]) -> int:
+    """Return the bytes of packages that a job with these variables takes along. Raises ValueError."""
+    try:
+        return parse_size(variables[LIMIT_VARIABLE]) if variables.get(LIMIT_VARIABLE) else PACKAGE_BYTES_MAX
+    except ValueError as reason:
+        raise ValueError(f"{LIMIT_VARIABLE}: {reason}") from None
+
+
+def rank_packages(inventory: Inventory, modules: Iterable[str], requirements: Iterable[str] = ()) -> dict[str, Need]:
+    """Return the need for each installed package, given the top-level modules that a job imports."""
+    used = [pin.name for pin in inventory.pin_packages(modules, requirements, {}).pins]
+    lines = (line for name in used for line in inventory.packages[name].distribution.requires or ())
+    extras = {canonicalize_name(re.split(r"[^\w.-]", line)[0]) for line in lines} & inventory.packages.keys()
+    optional = [pin.name for pin in inventory.pin_packages((), extras, {}).pins]
+    needs = dict.fromkeys(inventory.packages, Need.UNKNOWN)
+    return needs | dict.fromkeys(optional, Need.OPTIONAL) | dict.fromkeys(used, Need.USED)
+
+
+def describe_left_out(names: Sequence[str], limit: int | None) -> str:
+    """Complete "an item that needs ..." for the packages that are not sent; empty if there are none.
+
+    Args:
+        limit: None if the other devices have no room.
+    """
+    reason = "the other devices have no room" if limit is None else f"{LIMIT_VARIABLE} allows {size_text(limit)}"
+    return f"a package that was not sent ({list_some(list(names))}; {reason})" if names else ""
