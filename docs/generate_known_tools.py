@@ -13,7 +13,7 @@ HEAD = """\
 
 meshwit watches what a task does to files, so it works with any program. For some common tools it knows more, such as
 where they keep their caches, or that they ignore the times of files. That saves repeats and cache misses. This page
-lists all such knowledge. A tool that is not listed gets the general [rules for files](path-kinds.md).
+lists those tools. A tool that is not listed gets the general [rules for files](path-kinds.md).
 
 For example, `sort` is listed as a standard tool. So the cache restores its result although the input has a new time:
 
@@ -42,7 +42,8 @@ its own rules. You can declare further tool state with `MESHWIT_TOOL_STATE`, and
 ## Variables
 
 A run in a file view gets your [environment variables](programs.md#environment), and the [run cache](run-cache.md)
-compares them. The following ones are treated specially.
+compares them. Without a view, they are [adapted to the device](systems.md#variables-on-other-devices). The following ones
+are treated specially.
 """,
     known_tools.INSTALLED_TOOLS: """\
 ## Tools
@@ -54,6 +55,12 @@ neither. Any other program is restored with `--cache-by content`.
 Some entries apply only with certain options. `rm -f (-r)` means `rm` with the option `-f`, optionally `-r`, and no
 other. `ffmpeg !-ts_from_file` means `ffmpeg` without that option. A tool is also recognized with a target or a version
 in its name, as in `x86_64-linux-gnu-gcc-12`, and under a name such as `gnucp`.
+""",
+    known_tools.TRIVIAL_TOOLS: """\
+## Recipes of builds
+
+These rows decide which recipes of [`meshwit make`](programs.md#builds) stay on your device. The commands with which
+CMake copies files, prints its progress or starts a further build stay there too.
 """,
     known_tools.UNLIKE_WITHOUT_GNU: """\
 ## Tools that differ between systems

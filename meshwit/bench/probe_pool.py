@@ -21,11 +21,10 @@ import psutil
 import meshwit
 from meshwit.bench.probe_process import READY, Order
 from meshwit.system import SYSTEM
+from meshwit.system.known_tools import THREAD_LIMITS
 
 _END_S = 5.0
-_ONE_THREAD = dict.fromkeys(
-    ("OPENBLAS_NUM_THREADS", "OMP_NUM_THREADS", "MKL_NUM_THREADS", "VECLIB_MAXIMUM_THREADS"), "1"
-)
+_ONE_THREAD = dict.fromkeys(THREAD_LIMITS.names, "1")
 """One thread per process, since each measures one core; hundreds of them must not start hundreds of threads each."""
 
 

@@ -13,34 +13,16 @@ import msgspec
 
 from meshwit.lazy import lazy_pattern
 from meshwit.system import SYSTEM
+from meshwit.system.known_entries import KnownNames
+from meshwit.system.known_tools import LOGIN_PATHS, SHELL_BOOKKEEPING, TOOL_PATHS, WINDOWS_VARIABLES
 
 IN_RUN_VARIABLE: Final = "MESHWIT_IN_RUN"
 """Set for a program that occupies slots, and so must not wait for others."""
 _OF_THE_PEER: Final = ("MESHWIT_", "PYTHON")
 """Prefixes of the variables that determine what a peer offers."""
-_OF_THE_PROCESS: Final = frozenset({"TZ", "TMPDIR", "TEMP", "TMP", "PWD", "OLDPWD", "SHLVL", "_"})
+_OF_THE_PROCESS: Final = frozenset({"TZ", "TMPDIR", "TEMP", "TMP", "PWD", *SHELL_BOOKKEEPING.names})
 """Not passed on: a job uses its leader's clock, Python caches its temporary folder, and the rest describe a shell."""
-_OF_WINDOWS: Final = lazy_pattern(
-    r"(?i)OS|COMSPEC|PATHEXT|PROMPT|WINDIR|SYSTEM(ROOT|DRIVE)|DRIVERDATA|NUMBER_OF_PROCESSORS|PROCESSOR_\w+|"
-    r"COMPUTERNAME|SESSIONNAME|LOGONSERVER|USER(NAME|PROFILE|DOMAIN\w*|DNSDOMAIN)|HOME(DRIVE|PATH|SHARE)|PUBLIC|"
-    r"ALLUSERSPROFILE|(LOCAL)?APPDATA|PROGRAMDATA|(COMMON)?PROGRAM(FILES.*|W6432)|PSMODULEPATH|ONEDRIVE\w*|"
-    r"WT_\w+|MSYSTEM\w*|MINGW_\w+|EXEPATH|ORIGINAL_(PATH|TEMP|TMP)"
-)
-_OF_THE_SESSION: Final = lazy_pattern(
-    r"PATH|HOME|PWD|OLDPWD|SHELL|TMPDIR|TEMP|TMP|_|VIRTUAL_ENV\w*|_?CONDA\w*|(MESHWIT|XDG|SSH)_\w+|XAUTHORITY"
-)
-_OF_TOOLS: Final = lazy_pattern(
-    r"(HF|HUGGINGFACE|TRANSFORMERS|SENTENCE_TRANSFORMERS|TORCH\w*|TRITON|KERAS|NUMBA|NLTK|JOBLIB|JUPYTER|IPYTHON|UV|"
-    r"PIP|PIPX|POETRY|PYENV|PIXI|MAMBA|CUDA|CUDNN|ROCM|HIP|VULKAN|VK|JAVA|JDK|JRE|MAVEN|M2|GRADLE|ANDROID|SPARK|"
-    r"HADOOP|SDKMAN|DOTNET|CARGO|RUSTUP|NVM|NODE|NPM|npm|PNPM|BUN|VOLTA|GEM|RBENV|ASDF|MISE|HOMEBREW|NIX|SNAP|CMAKE|"
-    r"PKG_CONFIG|VCPKG|CCACHE|SSL|OPENSSL|GDAL|PROJ|TESSDATA|MAGICK|FONTCONFIG|PLAYWRIGHT|QT|GTK|GDK|GIO|DBUS|"
-    r"VSCODE|LMOD|LD|DYLD)_\w+|"
-    r"PYTHON(PATH|HOME|STARTUP|USERBASE|PYCACHEPREFIX)|R_(HOME|LIBS\w*)|JULIA_DEPOT_PATH|PERL5LIB|GO(ROOT|PATH|BIN)|"
-    r"(GO|GOMOD)CACHE|(CLASS|MAN|INFO|MODULE|LOC|C|F|LIBRARY_|\w+_INCLUDE_)PATH|(MPLCONFIG|IPYTHON|ZDOT)DIR|MKLROOT|"
-    r"SDKROOT|DEVELOPER_DIR|MPI_HOME|\w+_(CA_BUNDLE|ASKPASS)|GIT_(EXEC_PATH|SSL_\w+|EDITOR)|CC|CXX|FC|BASH_ENV|ENV|"
-    r"EDITOR|VISUAL|PAGER|BROWSER|MAIL|DISPLAY|TERMINFO\w*|TZDIR|TMUX|ZSH|HISTFILE|PREFIX"
-)
-"""Variables that locate a device's programs, libraries and caches. Tools have a default for them on every device."""
+_PLAIN_NAME: Final = lazy_pattern(r"\w+")
 _WINDOWS_PATH: Final = lazy_pattern(r"[A-Za-z]:(\\|/(?!/))|\\\\[\w.?$-]+\\")
 _LIST_NAME: Final = lazy_pattern(r"(?i).*(PATH|DIRS|LIBS?\w*)")
 _TOP_FOLDERS: Final = lazy_pattern(
@@ -112,7 +94,7 @@ def adopt_variables(own: Mapping[str, str], given: Mapping[str, str]) -> Adopted
     is_from_windows = given.get("OS") == "Windows_NT"
     variables, dropped = dict(own), {}
     for name, value in given.items():
-        if own.get(name) == value or (is_from_windows and _OF_WINDOWS.fullmatch(name)):
+        if own.get(name) == value or (is_from_windows and _is_of_windows(name)):
             continue
         has_path = any(map(_is_absolute_path, _list_parts(name, value)))
         if (has_path and name in own) or (describes_device(name) and has_missing_path(name, value)):
@@ -129,12 +111,12 @@ def has_missing_path(name: str, value: str) -> bool:
 
 def describes_session(name: str) -> bool:
     """True for a variable that differs between two terminals of one user."""
-    return name == "SHLVL" or bool(_OF_THE_SESSION.fullmatch(name) or _OF_WINDOWS.fullmatch(name))
+    return name in SHELL_BOOKKEEPING.names or _is_listed(name, LOGIN_PATHS) or _is_of_windows(name)
 
 
 def describes_device(name: str) -> bool:
     """True if a variable is known to belong to a session or a tool, rather than to the user's program."""
-    return any(pattern.fullmatch(name) for pattern in (_OF_THE_SESSION, _OF_TOOLS, _OF_WINDOWS))
+    return _is_listed(name, LOGIN_PATHS) or _is_listed(name, TOOL_PATHS) or _is_of_windows(name)
 
 
 def folder_variables(variables: Mapping[str, str], folder: Path) -> dict[str, list[str]]:
@@ -147,13 +129,22 @@ def folder_variables(variables: Mapping[str, str], folder: Path) -> dict[str, li
     """
     found, real = {}, Path(os.path.realpath(folder))
     for name, value in variables.items():
-        if _OF_THE_SESSION.fullmatch(name) or (variables.get("OS") == "Windows_NT" and _OF_WINDOWS.fullmatch(name)):
+        if _is_listed(name, LOGIN_PATHS) or (variables.get("OS") == "Windows_NT" and _is_of_windows(name)):
             continue
         parts = _list_parts(name, value)
         inside = [_relative_path(part, real, is_path=bool(_LIST_NAME.fullmatch(name))) for part in parts]
         if any(inside):
             found[name] = [relative or part for relative, part in zip(inside, parts, strict=True)]
     return found
+
+
+def _is_listed(name: str, row: KnownNames) -> bool:
+    """A name that no shell can set, such as `HF_data-dir`, belongs to the user's program, whatever its prefix."""
+    return _PLAIN_NAME.fullmatch(name) is not None and row.matches(name.encode())
+
+
+def _is_of_windows(name: str) -> bool:
+    return WINDOWS_VARIABLES.matches(name.upper().encode(errors="replace"))
 
 
 def _relative_path(text: str, folder: Path, *, is_path: bool) -> str:

@@ -11,6 +11,7 @@ from typing import Final
 from meshwit.named_paths.shell_syntax import ShellScanner
 from meshwit.programs.messages import RunRequest
 from meshwit.system import SYSTEM
+from meshwit.system.known_tools import LOCALE_USERS
 
 LOCALE_VARIABLE: Final = re.compile(
     r"LANG|LC_(ALL|CTYPE|COLLATE|MESSAGES|MONETARY|NUMERIC|TIME|ADDRESS|IDENTIFICATION|MEASUREMENT|NAME|PAPER|TELEPHONE)"
@@ -18,8 +19,6 @@ LOCALE_VARIABLE: Final = re.compile(
 _UTF_8: Final = re.compile(r"(?i)utf-?8")
 _NEUTRAL_LOCALES: Final = ("C.UTF-8", "C.utf8", "UTF-8", "en_US.UTF-8")
 """Stand-ins for a missing locale, best first. Older versions of macOS have only the last two."""
-_USES_LOCALE: Final = re.compile(r"sort|ls|comm|join|date|cal|printf|seq|numfmt|[gm]?awk|iconv|locale|R|Rscript|java")
-"""Programs whose output depends on the order or the formats of a locale."""
 
 
 def find_missing_locales(variables: Mapping[str, str]) -> dict[str, str]:
@@ -42,7 +41,7 @@ def check_locale(request: RunRequest) -> None:
     for locale in missing.values():
         words = ShellScanner().feed(os.fsdecode(request.command)).words()
         uses_locale = any(
-            _USES_LOCALE.fullmatch(word.text.rpartition("/")[2]) or "*" in word.pattern.replace("[*]", "")
+            word.text.rpartition("/")[2] in LOCALE_USERS.names or "*" in word.pattern.replace("[*]", "")
             for word in words
         )
         if not _UTF_8.search(locale) or (uses_locale and locale not in _NEUTRAL_LOCALES[:-1]):

@@ -29,6 +29,11 @@ class KnownNames:
         self.meaning = meaning
         self.entries = tuple(b" ".join(entry.split()) for entry in entries.encode().split(b","))
 
+    @cached_property
+    def names(self) -> tuple[str, ...]:
+        """The entries as strings, for a row that has no wildcards."""
+        return tuple(map(bytes.decode, self.entries))
+
     def matches(self, name: bytes) -> bool:
         """Whether any entry matches a name."""
         return self._pattern.match(name) is not None

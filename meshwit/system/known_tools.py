@@ -95,6 +95,42 @@ SHELL_SETTINGS: Final = KnownNames(
     "Variables with which a shell does more than its command shows.",
     "BASH_ENV, BASHOPTS, SHELLOPTS, GLOBSORT, BASH_FUNC_command_not_found_handle%%",
 )
+SHELL_BOOKKEEPING: Final = KnownNames(
+    "Variables that a shell changes by itself, besides `PWD`. They do not distinguish two commands.",
+    "OLDPWD, SHLVL, _",
+)
+THREAD_LIMITS: Final = KnownNames(
+    "Variables with which a worker limits the threads of numerical libraries.",
+    """OMP_NUM_THREADS, OPENBLAS_NUM_THREADS, MKL_NUM_THREADS, BLIS_NUM_THREADS, VECLIB_MAXIMUM_THREADS,
+    NUMEXPR_NUM_THREADS""",
+)
+LOGIN_PATHS: Final = KnownNames(
+    "Paths of your login. A device without a view drops them if they do not exist there.",
+    """PATH, HOME, PWD, OLDPWD, SHELL, TMPDIR, TEMP, TMP, _, VIRTUAL_ENV*, CONDA*, _CONDA*, MESHWIT_*, XDG_*, SSH_*,
+    XAUTHORITY""",
+)
+TOOL_PATHS: Final = KnownNames(
+    "Paths of programs, libraries and caches. They are dropped likewise, since tools have defaults for them.",
+    """HF_*, HUGGINGFACE_*, TRANSFORMERS_*, SENTENCE_TRANSFORMERS_*, TORCH*_*, TRITON_*, KERAS_*, NUMBA_*, NLTK_*,
+    JOBLIB_*, JUPYTER_*, IPYTHON_*, UV_*, PIP_*, PIPX_*, POETRY_*, PYENV_*, PIXI_*, MAMBA_*, CUDA_*, CUDNN_*, ROCM_*,
+    HIP_*, VULKAN_*, VK_*, JAVA_*, JDK_*, JRE_*, MAVEN_*, M2_*, GRADLE_*, ANDROID_*, SPARK_*, HADOOP_*, SDKMAN_*,
+    DOTNET_*, CARGO_*, RUSTUP_*, NVM_*, NODE_*, NPM_*, npm_*, PNPM_*, BUN_*, VOLTA_*, GEM_*, RBENV_*, ASDF_*, MISE_*,
+    HOMEBREW_*, NIX_*, SNAP_*, CMAKE_*, PKG_CONFIG_*, VCPKG_*, CCACHE_*, SSL_*, OPENSSL_*, GDAL_*, PROJ_*, TESSDATA_*,
+    MAGICK_*, FONTCONFIG_*, PLAYWRIGHT_*, QT_*, GTK_*, GDK_*, GIO_*, DBUS_*, VSCODE_*, LMOD_*, LD_*, DYLD_*, PYTHONPATH,
+    PYTHONHOME, PYTHONSTARTUP, PYTHONUSERBASE, PYTHONPYCACHEPREFIX, R_HOME, R_LIBS*, JULIA_DEPOT_PATH, PERL5LIB, GOROOT,
+    GOPATH, GOBIN, GOCACHE, GOMODCACHE, CLASSPATH, MANPATH, INFOPATH, MODULEPATH, LOCPATH, CPATH, FPATH, LIBRARY_PATH,
+    *_INCLUDE_PATH, MPLCONFIGDIR, IPYTHONDIR, ZDOTDIR, MKLROOT, SDKROOT, DEVELOPER_DIR, MPI_HOME, *_CA_BUNDLE,
+    *_ASKPASS, GIT_EXEC_PATH, GIT_SSL_*, GIT_EDITOR, CC, CXX, FC, BASH_ENV, ENV, EDITOR, VISUAL, PAGER, BROWSER, MAIL,
+    DISPLAY, TERMINFO*, TZDIR, TMUX, ZSH, HISTFILE, PREFIX""",
+)
+WINDOWS_VARIABLES: Final = KnownNames(
+    "Variables with which Windows describes a device, in any letter case. Other devices do not get them.",
+    """OS, COMSPEC, PATHEXT, PROMPT, WINDIR, SYSTEMROOT, SYSTEMDRIVE, DRIVERDATA, NUMBER_OF_PROCESSORS, PROCESSOR_*,
+    COMPUTERNAME, SESSIONNAME, LOGONSERVER, USERNAME, USERPROFILE, USERDOMAIN*, USERDNSDOMAIN, HOMEDRIVE, HOMEPATH,
+    HOMESHARE, PUBLIC, ALLUSERSPROFILE, APPDATA, LOCALAPPDATA, PROGRAMDATA, PROGRAMFILES*, PROGRAMW6432,
+    COMMONPROGRAMFILES*, COMMONPROGRAMW6432, PSMODULEPATH, ONEDRIVE*, WT_*, MSYSTEM*, MINGW_*, EXEPATH, ORIGINAL_PATH,
+    ORIGINAL_TEMP, ORIGINAL_TMP""",
+)
 
 # --- tools -----------------------------------------------------------------------------------------------------------
 
@@ -192,9 +228,29 @@ DEVICE_REPORTERS: Final = KnownTools(
     "df, free, hostname, lscpu, nvidia-smi, ps, uptime",
 )
 UNSEEN_EXAMINERS: Final = KnownTools("Tools whose requests bypass a view. Their runs are not cached.", "stat --c* (*)")
+LOCALE_USERS: Final = KnownTools(
+    "Tools whose order or formats depend on the locale. A device that lacks yours refuses their commands.",
+    "sort, ls, comm, join, date, cal, printf, seq, numfmt, awk, gawk, mawk, iconv, locale, R, Rscript, java",
+)
 FOLDER_READERS: Final = KnownNames(
     "Python modules that read the current folder during an import, but work the same in any other.",
     "inspect, rich",
+)
+
+# --- recipes of builds -----------------------------------------------------------------------------------------------
+
+TRIVIAL_TOOLS: Final = KnownTools(
+    "Tools that compute next to nothing. A recipe that has only these runs at once, without a slot.",
+    """:, [, [[, }, basename, case, cat, cd, chmod, cmp, cp, dirname, done, echo, esac, exit, export, false, fi, for,
+    install, ln, ls, mkdir, mv, printf, pwd, rm, rmdir, set, test, touch, true, unset""",
+)
+BUILD_STARTERS: Final = KnownTools(
+    "Tools that wait for further recipes. A recipe that has one also runs at once.",
+    "make, gmake, remake, meshwit, meshwit-cc",
+)
+DEVICE_CONTROLLERS: Final = KnownTools(
+    "Tools that act on the processes or services of their device. A recipe that has one stays on yours.",
+    "kill, killall, pkill, pgrep, sudo, doas, docker, podman, systemctl, xdg-open",
 )
 
 # --- tools that differ between systems -------------------------------------------------------------------------------

@@ -9,26 +9,21 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from meshwit.client.builds.make_hook import POSIX_SHELLS
 from meshwit.named_paths.shell_syntax import ShellScanner
 from meshwit.programs.messages import HOME_VARIABLE
+from meshwit.system import known_tools
 
 SLOT_VARIABLE: Final = "_MESHWIT_SLOT"
 """The launcher whose slot a process uses. A step that turns out to start further steps gives its slot up."""
-_TRIVIAL: Final = re.compile(
-    r"[:\[}]|\[\[|basename|case|cat|cd|chmod|cmp|cp|dirname|done|echo|esac|exit|export|false|fi|for|install|ln|ls|mkdir|"
-    r"mv|printf|pwd|rm|rmdir|set|test|touch|true|unset|"
+_TRIVIAL_CMAKE: Final = re.compile(
     r"cmake (-S.*|-P .*cmake_clean.*)|"
     r"cmake -E (cmake_(depends|echo|progress|symlink)|copy|create_|echo|make_dir|re|rm|touch).*"
 )
-"""They compute next to nothing."""
-_STARTS_BUILD: Final = re.compile(r"(g|re)?make|meshwit(-cc)?|cmake --build.*")
+"""The modes of CMake that compute next to nothing. The table of known tools cannot match such operands."""
 _OF_THIS_PROCESS: Final = re.compile(r"=jobserver\b|/dev/tty\b|/dev/fd/|[<>]&[3-9]")
-_OF_THIS_DEVICE: Final = re.compile(r"kill(all)?|pkill|pgrep|sudo|doas|docker|podman|systemctl|xdg-open")
 _OF_THIS_PROCESSOR: Final = re.compile(r"(arch|tune|cpu)=native|-xHost")
 _PARALLELISM: Final = re.compile(r"(^|(?<!\\) )(-j\d*|--jobserver-\S+)(?= |$)")
 _NOT_PASSED: Final = (SLOT_VARIABLE, "MAKE_TERMOUT", "MAKE_TERMERR")
-_SET_BY_SHELLS: Final = ("OLDPWD", "SHLVL", "_")
 """These variables describe how make was started. A step gets the job's, so its command is the same in any terminal."""
 
 
@@ -67,16 +62,24 @@ class ProcessSetting(NamedTuple):
 def classify_recipe(call: Sequence[str], variables: Mapping[str, str]) -> tuple[StepKind, tuple[str, ...]]:
     """The kind and the programs of a line, given with its shell."""
     *shell, line = call
-    is_posix = any(os.path.basename(word) in POSIX_SHELLS for word in shell)
+    is_posix = any(os.path.basename(word) in known_tools.SHELLS.names for word in shell)
     programs = _list_programs(line) if is_posix else (shell[0],)
-    if all(map(_TRIVIAL.fullmatch, programs)) or any(map(_STARTS_BUILD.fullmatch, programs)):
+    if all(map(_is_trivial, programs)) or any(map(_starts_build, programs)):
         return StepKind.IMMEDIATE, programs
     is_local = (
         _OF_THIS_PROCESS.search(line)
-        or any(map(_OF_THIS_DEVICE.fullmatch, programs))
+        or any(program in known_tools.DEVICE_CONTROLLERS.names for program in programs)
         or any(map(_OF_THIS_PROCESSOR.search, (line, *variables.values())))
     )
     return StepKind.LOCAL if is_local else StepKind.PORTABLE, programs
+
+
+def _is_trivial(program: str) -> bool:
+    return program in known_tools.TRIVIAL_TOOLS.names or _TRIVIAL_CMAKE.fullmatch(program) is not None
+
+
+def _starts_build(program: str) -> bool:
+    return program in known_tools.BUILD_STARTERS.names or program.startswith("cmake --build")
 
 
 def _list_programs(line: str) -> tuple[str, ...]:
@@ -97,7 +100,7 @@ def write_command(arguments: Sequence[str], step: ProcessSetting, job: ProcessSe
     wanted = {name: value for name, value in step.variables.items() if name not in _NOT_PASSED}
     wanted |= {name: _PARALLELISM.sub("", wanted[name]) for name in ("MAKEFLAGS", "MFLAGS") if name in wanted}
     present = {name: value for name, value in job.variables.items() if name != HOME_VARIABLE}
-    for name in _SET_BY_SHELLS:
+    for name in known_tools.SHELL_BOOKKEEPING.names:  # like `_NOT_PASSED`, they differ between terminals
         wanted.pop(name, None)
         present.pop(name, None)
     setup = [] if step.umask == job.umask & 0o077 else [f"umask {step.umask:03o}"]

@@ -14,17 +14,10 @@ from typing import Any, Final
 
 from meshwit.bench.cores import usable_cores
 from meshwit.lazy import lazy_module
+from meshwit.system.known_tools import THREAD_LIMITS
 
 threadpoolctl = lazy_module("threadpoolctl")
 
-_VARIABLES: Final = (
-    "OMP_NUM_THREADS",
-    "OPENBLAS_NUM_THREADS",
-    "MKL_NUM_THREADS",
-    "BLIS_NUM_THREADS",
-    "VECLIB_MAXIMUM_THREADS",
-    "NUMEXPR_NUM_THREADS",
-)
 _FIXED_POOLS: Final = {"numba": "NUMBA_NUM_THREADS", "polars": "POLARS_MAX_THREADS"}
 """Libraries that size their pool once per process. numba raises an error if its variable changes afterwards."""
 
@@ -74,9 +67,9 @@ class TaskThreads:
             if os.environ.get(name) == value:
                 del os.environ[name]
         self.variables = {}
-        wanted = [int(os.environ[name]) for name in _VARIABLES if os.environ.get(name, "").isdecimal()]
+        wanted = [int(os.environ[name]) for name in THREAD_LIMITS.names if os.environ.get(name, "").isdecimal()]
         if cores and not wanted:
-            self.variables = dict.fromkeys(_VARIABLES, str(cores))
+            self.variables = dict.fromkeys(THREAD_LIMITS.names, str(cores))
             os.environ.update(self.variables)
             self._was_limited = True
         if cores or self._was_limited:  # a library that was loaded under a limit takes it for its own default

@@ -10,11 +10,12 @@ import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.pycall.program_imports import ProgramImports, name_package
+from meshwit.system.known_tools import SHELL_BOOKKEEPING
 from meshwit.workspace.file_view.call_protocol import ViewedPython
 
 FAILURES_MAX: Final = 3
 """After this many of its templates have crashed or met an unsafe module, a program does without. It waits for each."""
-_OF_THE_SHELL: Final = frozenset({"PWD", "OLDPWD", "SHLVL", "_"})
+_OF_THE_SHELL: Final = frozenset({"PWD", *SHELL_BOOKKEEPING.names})
 """A shell changes these from one command to the next."""
 
 
