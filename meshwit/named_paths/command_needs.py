@@ -160,7 +160,7 @@ class CommandNeeds:
         yield from (glob.escape(path) for path in (*self.paths, *self.append_only) if self._is_input(path))
         yield from self.patterns
         for mention in self.mentions:
-            path = mention.named.path + COMPUTED * mention.is_computed
+            path = mention.named.path + (COMPUTED if mention.is_computed else "")
             if mention.pattern or self._is_input(path) or mention.named.place is not PathPlace.INSIDE:
                 yield mention.pattern or glob.escape(path)
 

@@ -124,7 +124,8 @@ class PathGatherer:
             raise NotPortableError(f"uses {mention.text}, which belongs to this device")
         if named.root is None and mention.text.split("/").count("..") >= len(self._folder.parts):
             raise NotPortableError(f"uses {mention.text}, which leads above the root")
-        path = named.path + COMPUTED * mention.is_computed  # that names no file, but has its folder listed
+        # A computed path names no file, but has its folder listed.
+        path = named.path + (COMPUTED if mention.is_computed else "")
         real = self._check(path, mention.text)
         found.add(self._name(path, real), mention.word.after)
         if mention.pattern:

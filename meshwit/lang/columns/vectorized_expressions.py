@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 import operator
 from collections.abc import Callable, Generator, Sequence
+from decimal import Decimal
 from itertools import islice, repeat
 from typing import Any, Final, TypeAlias
 
@@ -134,7 +135,9 @@ def _is_immutable(value: Any) -> bool:
     """True if rows can share the value. NaN is excluded, since it equals itself only by identity."""
     if type(value) is tuple:
         return all(type(part) is not tuple and _is_immutable(part) for part in value)
-    return type(value) in SCALAR_TYPES and value == value
+    if type(value) is Decimal:
+        return not value.is_nan()
+    return not math.isnan(value) if type(value) is float else type(value) in SCALAR_TYPES
 
 
 def _column_name(node: ir.Expression, rows: ColumnRows) -> str:

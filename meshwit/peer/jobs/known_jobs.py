@@ -441,4 +441,5 @@ def _rank(view: JobView) -> tuple[int, bool, int]:
     else:
         state = 0 if view.state == INTERRUPTED else 1 if view.state == HELD else 2
     # For a held job the view with the question is better, for a running one the leader's, which has numbers.
-    return state, bool(view.held_question), view.done + bool(view.peers) + view.has_tasks + bool(view.protection)
+    details = sum(1 for detail in (view.peers, view.has_tasks, view.protection) if detail)
+    return state, bool(view.held_question), view.done + details

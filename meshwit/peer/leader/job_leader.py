@@ -418,7 +418,8 @@ class JobLeader(Leader):
     def _request(self, request: Request, since: int, now: float) -> None:
         match request:
             case ItemFailure(failure=failure, retried=retried):
-                self._reporter.failed += not retried
+                if not retried:
+                    self._reporter.failed += 1
                 self._notify(events.ItemFailed(at=self.elapsed(now), failure=failure, retried=retried))
             case Tracing():
                 self._trace(request, now)

@@ -65,7 +65,7 @@ class GivenBatch:
         slot_at: when it got a slot, as far as the leader can tell; infinite until then.
         sharers: the most batches, including this one, that have waited for the same link together.
         stall: the latest report that its running task waits for files, which holds until `stalled_until`.
-        is_pinned: it must not be asked back, or was in vain.
+        is_pinned: it must not be asked back, for example because an earlier request for it has failed.
         ready_at: expected arrival of its inputs.
         twin: for a duplicate, the number of the original batch, and the other way round; -1 for none.
     """

@@ -1,7 +1,7 @@
 """Render frames and tiles of a `.blend` file to plain images. `inside.plain_images` is the part that runs in Blender.
 
-Measured on one EPYC core with the demo scene at 16 samples: 0.6 s per frame at 160 x 90 pixels, 1.7 s at 320 x 180,
-and a fixed cost of 0.02 s per frame.
+On one core, a frame of the demo scene at 16 samples takes about 0.6 s at 160 x 90 pixels and 1.7 s at 320 x 180. The
+fixed cost of a frame is about 0.02 s.
 """
 
 from __future__ import annotations

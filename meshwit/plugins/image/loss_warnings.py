@@ -36,6 +36,8 @@ def warn_lost_fields(image: Image.Image, kept: str = "") -> None:
             "metadata-lost",
             "an image has edits from Lightroom or Camera Raw, which are neither applied nor kept: export it there",
         )
-    passing = [name for name in dropped_fields(image) if name != kept]
-    if names := passing + ["further channels"] * has_further_channels(image):
+    names = [name for name in dropped_fields(image) if name != kept]
+    if has_further_channels(image):
+        names.append("further channels")
+    if names:
         warn("metadata-lost", f"a changed image lacks this metadata of its original: {', '.join(names)}")

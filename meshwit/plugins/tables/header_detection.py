@@ -108,7 +108,7 @@ def find_layout(
     wide = next((row for row in body if len(row.cells) > len(names)), None)
     if wide is not None:
         is_next_table = all(len(row.cells) > len(names) for row in body[body.index(wide) :][:3]) and wide != body[-1]
-        skip = f" If the table begins in this line, add `skip: {wide.line - 1}`" * is_next_table
+        skip = f" If the table begins in this line, add `skip: {wide.line - 1}`" if is_next_table else ""
         raise ValueError(
             f"{what}, line {wide.line}: {len(wide.cells)} values for {len(names)} columns: is a quotation "
             f"mark missing, as around a string or number with a comma?{skip}"

@@ -181,7 +181,8 @@ def frame_times(source: Blob) -> FrameTimes:
             end = max(end, ((packet.pts or packet.dts or 0) + (packet.duration or 0)) * float(packet.time_base or 0))
             if packet.size and packet.stream_index == stream.index and not packet.is_discard:
                 shown.append((packet.pts, packet.duration or 0))
-                blank += is_coded and _is_blank(packet)
+                if is_coded and _is_blank(packet):
+                    blank += 1
                 if packet.is_keyframe and packet.pts is not None and packet.dts is not None:
                     starts.append((packet.pts, packet.dts))
         declared_s = (

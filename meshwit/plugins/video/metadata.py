@@ -101,7 +101,11 @@ def _dropped_parts(container: Any, names: set[str]) -> list[str]:
     """The parts of a video that a new one drops; `names` lists its tags and XMP fields."""
     names = names | {name.lower() for stream in container.streams for name in stream.metadata}
     parts = [part for part, keys in _PASSING.items() if not names.isdisjoint(keys)]
-    return parts + ["subtitles"] * bool(container.streams.subtitles) + ["chapters"] * bool(container.chapters())
+    if container.streams.subtitles:
+        parts.append("subtitles")
+    if container.chapters():
+        parts.append("chapters")
+    return parts
 
 
 def _place_in(fields: dict[str, list[str]]) -> str:

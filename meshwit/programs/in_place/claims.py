@@ -86,7 +86,7 @@ class Claim:
         if not (matches := list(self._search.finditer(path))):
             return ()
         is_expected = fold_name(_cut_after(path, matches[0].end())) in self.outputs
-        return 1 + is_expected, -matches[0].start(), sum(len(match[0]) for match in matches)
+        return 2 if is_expected else 1, -matches[0].start(), sum(len(match[0]) for match in matches)
 
     def generalize(self, path: str) -> set[_Shape]:
         """Return the shapes that a path may have; none unless it is named after an argument.

@@ -111,7 +111,8 @@ class ProgramMeter:
             due = now + max(GAP_SHARE * (now - run.began), (time.thread_time() - used_s) / COST_SHARE_MAX)
             self._latest.append(is_asleep)
             run.ticks += ticks
-            run.asleep_ticks += ticks * is_asleep
+            if is_asleep:
+                run.asleep_ticks += ticks
             run.looks, ticks = run.looks + 1, 0
 
 

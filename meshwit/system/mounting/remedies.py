@@ -45,10 +45,11 @@ def find_remedy(obstacle: str, root: Path = Path("/")) -> ViewRemedy:
         return ViewRemedy()
     # A container comes first: it sees the kernel and the AppArmor of its host, and can change neither.
     if (root / "run/.containerenv").is_file():
-        return ViewRemedy("start the container with `podman run --device /dev/fuse`" * (obstacle == NO_FUSE))
+        return ViewRemedy("start the container with `podman run --device /dev/fuse`" if obstacle == NO_FUSE else "")
     if (root / ".dockerenv").is_file():
         options = "--device /dev/fuse --security-opt seccomp=unconfined --security-opt apparmor=unconfined"
-        options += " --cap-add SYS_ADMIN" * is_restricted()
+        if is_restricted():
+            options += " --cap-add SYS_ADMIN"
         return ViewRemedy(f"start the container with `docker run {options}`, which weakens its isolation")
     if _read(root / "proc/sys/kernel/osrelease").endswith("-Microsoft"):  # the kernels of WSL 2 end otherwise
         name = os.environ.get("WSL_DISTRO_NAME", "DISTRIBUTION")

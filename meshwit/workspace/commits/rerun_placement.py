@@ -265,10 +265,12 @@ class RepeatPolicy:
         count = self._needed[place]
         if place > self.start.place and count >= PATTERN_MIN and 2 * count >= self._needed.total():
             self.start = self.start._replace(place=place, cause=course.cause)
-        self._without_view += not course.may_view
+        if not course.may_view:
+            self._without_view += 1
         if self.start.may_view and self._without_view >= max(PATTERN_MIN, self._needed.total() / 2):
             self.start = self.start._replace(may_view=False, cause=course.cause)
-        self._as_typed += not course.may_respell
+        if not course.may_respell:
+            self._as_typed += 1
         counterexamples = self._needed.total() - self._as_typed if self.start.proven_usages else 0
         if self.start.may_respell and self._as_typed >= max(PATTERN_MIN, counterexamples):
             self.start = self.start._replace(may_respell=False, cause=course.cause)

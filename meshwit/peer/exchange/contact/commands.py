@@ -119,7 +119,8 @@ class ContactCommands:
         partner = Partner(clean_name(name or self._mesh_name), self._meeting_boards(own))
         is_local = all(is_private(host) for each in partner.boards for host, _ in each.addresses)
         note = "the token has only private addresses: to pair across NAT, use a reachable device or add a board first"
-        return PairingInvite(str(PairingToken(party, own.id, partner, seed, expires_at)), expires_at, note * is_local)
+        token = PairingToken(party, own.id, partner, seed, expires_at)
+        return PairingInvite(str(token), expires_at, note if is_local else "")
 
     async def pair(self, text: str, name: str = "") -> str:
         """Become a partner of the mesh that issued a token; returns a message."""

@@ -194,5 +194,5 @@ def _pool_variance(own: _Sums, others: Iterable[_Sums]) -> float:
     for sums in others:
         has_own_pace = min(own.count, sums.count) >= SAMPLES_MIN
         scatter += sums.scatter(sums.pace if has_own_pace else own.pace)
-        freedom += sums.count - has_own_pace
+        freedom += sums.count - 1 if has_own_pace else sums.count
     return scatter / max(1, freedom)

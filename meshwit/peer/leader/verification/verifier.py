@@ -192,8 +192,10 @@ class ResultVerifier:
         loan = check.loan
         check.batch.pending.remove(item)
         check.batch.passed += 1
-        loan.matched += is_conclusive
-        loan.varied += not is_conclusive
+        if is_conclusive:
+            loan.matched += 1
+        else:
+            loan.varied += 1
         loan.unreported.update(items=1, verified=is_conclusive, not_reproducible=not is_conclusive)
         varying = {part.kind: part.name for part in sorted(check.varying, key=lambda part: part.name)}
         if is_conclusive or loan.lender.keep_unchecked:

@@ -267,7 +267,7 @@ def _why_unusable(interface: Interface, stats: Any) -> str:
 
 def _addresses(found: Sequence[SystemAddress]) -> tuple[str, ...]:
     """Addresses with prefix lengths: IPv4 first; link-local ones last, since they need zones."""
-    ranked: list[tuple[int, str]] = []
+    ranked: list[tuple[tuple[bool, int], str]] = []
     for listed_address in found:
         try:
             address = ip_address(listed_address.address)
@@ -276,7 +276,7 @@ def _addresses(found: Sequence[SystemAddress]) -> tuple[str, ...]:
         if address.is_unspecified or address.is_multicast:
             continue
         prefix = _prefix(address, listed_address.netmask)
-        rank = 2 * address.is_link_local + (address.version == 6)
+        rank = address.is_link_local, address.version
         ranked.append((rank, f"{listed_address.address}/{prefix}"))
     return tuple(text for _, text in sorted(ranked, key=lambda each: each[0]))
 

@@ -141,7 +141,7 @@ def _merge(by_responder: Mapping[str, Sighting]) -> Sighting:
 
 def _addresses(hosts: Iterable[str], port: int) -> tuple[Address, ...]:
     """Addresses that can be dialled, each once: IPv4, then IPv6, then link-local."""
-    ranked: dict[Address, int] = {}
+    ranked: dict[Address, tuple[bool, bool, int]] = {}
     for host in hosts:
         try:
             address = normalize_address(host, port)
@@ -151,5 +151,5 @@ def _addresses(hosts: Iterable[str], port: int) -> tuple[Address, ...]:
         zone_missing = ip.version == 6 and ip.is_link_local and "%" not in address[0]
         if zone_missing or ip.is_unspecified or ip.is_multicast:
             continue
-        ranked[address] = 4 * ip.is_loopback + 2 * ip.is_link_local + (ip.version == 6)
+        ranked[address] = ip.is_loopback, ip.is_link_local, ip.version
     return tuple(sorted(ranked, key=lambda each: ranked[each])[:ADDRESSES_MAX])

@@ -115,7 +115,8 @@ class HistoryStore:
             row = (spec.id, end.ended_at, spec.name.casefold(), _encode(listed), _encode(past))
             is_new = self._db.execute("SELECT 1 FROM jobs WHERE id = ?", (spec.id,)).fetchone() is None
             self._db.execute("INSERT OR REPLACE INTO jobs VALUES (?, ?, ?, ?, ?)", row)
-            self.total += is_new
+            if is_new:
+                self.total += 1
             with self._lock:
                 self._listed.pop(spec.id, None)
                 self._listed[spec.id] = listed

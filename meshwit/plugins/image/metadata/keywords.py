@@ -257,13 +257,17 @@ def dropped_fields(image: Any) -> list[str]:
         if "}" in name and not (_is_preserved(name) or _TECHNICAL.match(name))
     }
     names = [name for number, name in _IPTC_ONLY.items() if given.get((2, number))]
-    names += ["named frames around faces"] * bool(tags & _FACES)
+    if tags & _FACES:
+        names.append("named frames around faces")
     names += [f"XMP such as {name[:40]}" for name in sorted(tags - _FACES - kept)[:1]]
-    names += [PANORAMA] * any(name.startswith(f"{{{_SPHERE}}}") for name in fields)
-    names += ["clipping path"] * _has_clipping_path(image)
+    if any(name.startswith(f"{{{_SPHERE}}}") for name in fields):
+        names.append(PANORAMA)
+    if _has_clipping_path(image):
+        names.append("clipping path")
     comment = image.info.get("comment") or image.info.get("Comment") or ""
     comment = _text(comment) if isinstance(comment, bytes) else str(comment)
-    names += ["comment"] * bool(comment.strip() and not _OF_ENCODERS.search(comment))
+    if comment.strip() and not _OF_ENCODERS.search(comment):
+        names.append("comment")
     return names + [f"{name} (too long)" for name in _build_packet(image)[1][-3:]]
 
 
