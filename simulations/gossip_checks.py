@@ -90,15 +90,15 @@ class GossipChecks:
         self._gone.pop(peer, None)
         self.disturbed([peer])
 
-    def disturbed(self, peers: Iterable[PeerId], lasting_s: float = float("inf")) -> None:
+    def disturbed(self, peers: Iterable[PeerId], duration_s: float = float("inf")) -> None:
         """Peers are disturbed for a time: beliefs about them may be wrong until `GRACE_S` after it."""
-        until = self._simulation.now + lasting_s + GRACE_S
+        until = self._simulation.now + duration_s + GRACE_S
         for peer in peers:
             self._undisturbed_from[peer] = until
 
-    def all_disturbed(self, lasting_s: float) -> None:
+    def all_disturbed(self, duration_s: float) -> None:
         """All peers are disturbed for a time."""
-        self._all_undisturbed_from = self._simulation.now + lasting_s + GRACE_S
+        self._all_undisturbed_from = self._simulation.now + duration_s + GRACE_S
 
     # --- effects of the cores ----------------------------------------------------------------------------------------
 

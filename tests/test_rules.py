@@ -104,7 +104,7 @@ SHELLS = {
     "meshwit/peer/leader/progress/job_feed.py",
     "meshwit/peer/leader/file_sending.py",
     "meshwit/peer/leader/held_messages.py",
-    "meshwit/peer/leader/lasting_callers.py",
+    "meshwit/peer/leader/persistent_callers.py",
     "meshwit/peer/leader/verification/content_comparison.py",
     *(
         f"meshwit/peer/leader/process/{name}.py"

@@ -62,7 +62,7 @@ class FileAuthors:
         """Whether a file is as another job has written it, which began after this author."""
         if (found := self._find(file)) is None or (author.job and found[1] == _hash_job(author.job)):
             return False
-        return _lies_since(author, found[0])
+        return _is_since_start(author, found[0])
 
     def is_unseen(self, file: Path, author: Author) -> bool:
         """Whether a file `is_newer`, or someone without a record has changed it since this author began.
@@ -71,7 +71,7 @@ class FileAuthors:
         """
         if self._find(file) is not None:
             return self.is_newer(file, author)
-        return os.path.isfile(file) and _lies_since(author, file.stat().st_mtime_ns // 10**6)
+        return os.path.isfile(file) and _is_since_start(author, file.stat().st_mtime_ns // 10**6)
 
     def is_by(self, file: Path, job: str) -> bool:
         """Whether a file is as this job has written it."""
@@ -82,7 +82,7 @@ class FileAuthors:
         return record[2:] if record and record[:2] == stamp else None
 
 
-def _lies_since(author: Author, at_ms: int) -> bool:
+def _is_since_start(author: Author, at_ms: int) -> bool:
     """A time in the future shows that the clock was set back. Such a file would otherwise block all new jobs."""
     return author.began_ms < at_ms <= 1000 * time.time()
 

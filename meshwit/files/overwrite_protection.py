@@ -43,7 +43,7 @@ class RunStart(NamedTuple):
     """Identifies a run of a script.
 
     Attributes:
-        script: names its file, job and arguments; empty if they cannot be told from others.
+        script: names its file, job and arguments; empty if they cannot be distinguished from others.
         at_ms: counts from 1970.
         updates_files: see `may_update_files`.
     """

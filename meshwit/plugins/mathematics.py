@@ -169,7 +169,7 @@ def _normal(mean: float, deviation: float) -> Callable[[float], float]:
     return lambda uniform: mean + deviation * quantile(uniform or 2**-54)
 
 
-def _normal_parts(
+def _draw_normal_chunks(
     count: int, mean: float = 0.0, deviation: float = 1.0, seed: int | None = None
 ) -> Iterator[list[float]]:
     convert = _normal(mean, deviation)
@@ -216,7 +216,7 @@ class Random(Controller):
         """`count` numbers from 0 up to but excluding 1; the same on every run unless you pass `seed: Random.Seed()`."""
         return [number for part in _draw_chunks(count, seed) for number in part]
 
-    Numbers.in_parts = _draw_chunks  # type: ignore[attr-defined]  # for the leader, see `statement_compiler`
+    Numbers.in_chunks = _draw_chunks  # type: ignore[attr-defined]  # for the leader, see `statement_compiler`
 
     @activity(inline=True, seeded=True)
     def Normal(self, mean: Double = 0.0, deviation: Double = 1.0, seed: Int | None = None) -> Double:
@@ -228,9 +228,9 @@ class Random(Controller):
         self, count: Int, mean: Double = 0.0, deviation: Double = 1.0, seed: Int | None = None
     ) -> DoubleCollection:
         """`count` normally distributed numbers; the same on every run unless you pass `seed: Random.Seed()`."""
-        return [number for part in _normal_parts(count, mean, deviation, seed) for number in part]
+        return [number for part in _draw_normal_chunks(count, mean, deviation, seed) for number in part]
 
-    Normals.in_parts = _normal_parts  # type: ignore[attr-defined]
+    Normals.in_chunks = _draw_normal_chunks  # type: ignore[attr-defined]
 
     @activity(inline=True, seeded=True)
     def Integer(self, start: Int, stop: Int, seed: Int | None = None) -> Int:

@@ -112,7 +112,7 @@ class Registry:
                 if not isinstance((code := part.implementations[activity.name, index]).function, type):  # a constructor
                     self.implementations[activity.name, index] = protect_arguments(code, form, immutable)
 
-    def is_foreign(self, activity: Activity) -> bool:
+    def is_third_party(self, activity: Activity) -> bool:
         """Whether an activity runs code that meshwit does not ship."""
         code = self.implementations.get((activity.name, 0))
         return not activity.controller.startswith(OWN) or (code is not None and code.calls_function)

@@ -207,7 +207,7 @@ class CallerFolder:
             return self.audience is Audience.HOME
         names = [os.fsdecode(path) for path in paths if not path.startswith(b"/")]
         outside = [os.fsdecode(path) for path in paths if path.startswith(b"/")]
-        if outside and not (self.copies_outside and self._surroundings.may_send_unasked(outside)):
+        if outside and not (self.copies_outside and self._outside_listing.may_send_unasked(outside)):
             return False
         plain = (name.removesuffix(UNASKED) for name in names if name != ".")
         is_inside = not any({"", ".", ".."} & set(name.split("/")) for name in plain)
@@ -475,7 +475,7 @@ class CallerFolder:
         return self.traits.lineage if is_owner else msgspec.msgpack.encode(describe_lineage(self.folder, audience))
 
     @cached_property
-    def _surroundings(self) -> OutsideListing:
+    def _outside_listing(self) -> OutsideListing:
         return OutsideListing(self.folder, self._classifier.private)
 
     @cached_property

@@ -315,7 +315,7 @@ class OperatingSystem(ABC):
         return False
 
     def free_bytes(self, folder: Path) -> int:
-        """Return how much this user can still write to a folder, as far as the system tells. Raises OSError."""
+        """Return how much this user can still write to a folder, according to the system. Raises OSError."""
         return int(lazy_module("shutil").disk_usage(folder).free)
 
     def is_on_network(self, folder: Path) -> bool:

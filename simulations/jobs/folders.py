@@ -54,7 +54,7 @@ LOOK_EVERY_S: Final = 0.25
 NEWER_WITHIN_S: Final = 12.0
 """Newer jobs run in this time after a submission, in which the faults happen too."""
 ZERO_S: Final = 1.7e9
-"""The date of virtual time 0. It must lie in the past, since the product distrusts times in the future."""
+"""The date of virtual time 0. It must be in the past, since the product distrusts times in the future."""
 TOTAL: Final = "total.txt"
 EARLIER: Final = b"an earlier job"
 _RESULTS: Final = CheckedJob("Main", (), Block(()), 0, (("sum", 0, ""), ("parts", 1, "")))

@@ -1,4 +1,4 @@
-"""Costs of failover for a long job whose peers and leader come and go: the time until another peer leads on, and the
+"""Costs of failover for a long job whose peers and leader come and go: the time until another peer takes over, and the
 makespan compared with the best possible one of the peers that were there."""
 
 from __future__ import annotations
@@ -106,7 +106,7 @@ def lose_leader(run: Run, fault: Callable[[LongJob], None]) -> None:
     since = long.simulation.now
     fault(long)
     again = long.simulation.run_until(lambda: long.led_again(since) is not None, since + 30.0, 0.01)
-    run.expect(again, "no peer leads on")
+    run.expect(again, "no peer takes over")
     run.sample("led again", (long.led_again(since) or since + 30.0) - since)
     long.end()
 
@@ -194,7 +194,7 @@ AGAIN: Final = Figure("results that outlived their leader and were computed agai
 TWICE: Final = Figure("tasks run twice", "mean", "")
 LEADER_DIES: Final = Scenario(
     "leader-dies",
-    "a job whose leader is killed is led on",
+    "a job whose leader is killed is taken over",
     play_leader_dies,
     (
         Figure("led again", "median", limit=2.0),
@@ -208,7 +208,7 @@ LEADER_DIES: Final = Scenario(
 )
 CABLE_PULLED: Final = Scenario(
     "cable-pulled",
-    "a job whose leader is cut off is led on",
+    "a job whose leader is cut off is taken over",
     play_cable_pulled,
     (Figure("led again", "median", limit=5.0), Figure("led again", "p99"), Figure("makespan growth", "p95"), TWICE),
     seeds=20,

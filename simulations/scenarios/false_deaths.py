@@ -44,10 +44,10 @@ def play_frozen(run: Run) -> None:
     rng = run.simulation.rng("frozen")
     for _ in range(FREEZES):
         victim = peers[rng.randrange(len(peers))]
-        lasting_s = 1.0 + 9.0 * rng.random()
-        mesh.watch.disturbed([victim.id], lasting_s)
-        mesh.network.freeze(victim.host, lasting_s)
-        run.simulation.run(run.simulation.now + lasting_s)
+        duration_s = 1.0 + 9.0 * rng.random()
+        mesh.watch.disturbed([victim.id], duration_s)
+        mesh.network.freeze(victim.host, duration_s)
+        run.simulation.run(run.simulation.now + duration_s)
         accused_before = [key for key in mesh.watch.died_at if key[0] == victim.id]
         woke = run.simulation.now
         healed = run.simulation.run_until(lambda: mesh.all_know(peers, peers), woke + 30.0, 0.05)

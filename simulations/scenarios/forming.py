@@ -59,12 +59,12 @@ def play_busy(run: Run) -> None:
     mesh = GossipMesh(run, steps_per_check=max(1, run.size))
     peers = mesh.formed(run.size)
 
-    def tell(peer: GossipPeer) -> None:
+    def report_load(peer: GossipPeer) -> None:
         peer.publish("load", b"%d" % run.simulation.events)
-        run.simulation.after(LOAD_PERIOD_S, tell, peer)
+        run.simulation.after(LOAD_PERIOD_S, report_load, peer)
 
     for place, peer in enumerate(peers):
-        run.simulation.after(LOAD_PERIOD_S * place / run.size, tell, peer)
+        run.simulation.after(LOAD_PERIOD_S * place / run.size, report_load, peer)
     run.simulation.run(run.simulation.now + 2 * LOAD_PERIOD_S)
     before = [peer.host.traffic.bytes_out for peer in peers]
     run.simulation.run(run.simulation.now + run.duration_s)

@@ -255,7 +255,7 @@ SCHEDULING: Final = (
     ),
     Scenario(
         "grid-near-data",
-        "300 tasks whose data lie with one peer each, most with slow ones; moving takes twice as long as a task",
+        "300 tasks whose data are on one peer each, most on slow ones; moving takes twice as long as a task",
         near_data,
         tuple(
             Figure(f"{kind} {name}", "median", "x", limit)

@@ -6,7 +6,7 @@ import pytest
 
 from meshwit.lang.check.checker import find_diagnostics
 from meshwit.lang.hints import other_language_names
-from meshwit.lang.hints.other_language_syntax import FORMS, ForeignForm
+from meshwit.lang.hints.other_language_syntax import FORMS, OtherLanguageForm
 from meshwit.plugins.discovery import installed
 
 OFFER = installed().offer
@@ -20,7 +20,7 @@ def error_codes(statement: str) -> list[str]:
 
 
 @pytest.mark.parametrize("form", FORMS, ids=lambda form: form.pattern.pattern)
-def test_suggested_code_compiles(form: ForeignForm) -> None:
+def test_suggested_code_compiles(form: OtherLanguageForm) -> None:
     assert error_codes(form.instead.replace("IntCollection:xs", "IntCollection:more")) == []
 
 

@@ -11,7 +11,7 @@ from meshwit.lang.syntax.tree import NameNode
 _TYPELESS = frozenset({"var", "let", "const", "auto"})
 
 
-class ForeignStatements(ExpressionParser):
+class OtherLanguageStatements(ExpressionParser):
     """Reads the expressions of statements, and reports statements that other languages have."""
 
     __slots__ = ()

@@ -18,7 +18,7 @@ REWRITTEN_CHARS_MAX = 300
 """Likewise; each is searched for each of many forms."""
 
 
-class ForeignForm(NamedTuple):
+class OtherLanguageForm(NamedTuple):
     """A construct from another language: its pattern, why it is invalid, and the script equivalent."""
 
     pattern: re.Pattern[str]
@@ -26,8 +26,8 @@ class ForeignForm(NamedTuple):
     instead: str
 
 
-def _form(pattern: str, reason: str, instead: str) -> ForeignForm:
-    return ForeignForm(re.compile(pattern), reason, instead)
+def _form(pattern: str, reason: str, instead: str) -> OtherLanguageForm:
+    return OtherLanguageForm(re.compile(pattern), reason, instead)
 
 
 _COLLECTION = "a collection type is a single word", "IntCollection:xs = [1, 2];"
@@ -127,34 +127,34 @@ _REWRITTEN = _VAGUE | {f"WIT{code}" for code in (103, 113, 114, 116, 123, 131, 1
 """Diagnostics that a rewritable construct may cause."""
 
 
-def explain_errors(faults: Iterable[Diagnostic], text: str) -> list[Diagnostic]:
+def explain_errors(errors: Iterable[Diagnostic], text: str) -> list[Diagnostic]:
     """Replace errors caused by another language's syntax with one per line that names the construct."""
     index = LineIndex(text)
-    faults = list(faults)
-    found = _rewrite_lines(faults, index)
-    lines = {index.locate(fault.span[0])[0] for fault in found}
-    for fault in faults:
-        line, column = index.locate(fault.span[0])
+    errors = list(errors)
+    found = _rewrite_lines(errors, index)
+    lines = {index.locate(error.span[0])[0] for error in found}
+    for error in errors:
+        line, column = index.locate(error.span[0])
         if line in lines:
             continue
-        if fault.code in _VAGUE and (meant := _form_at(index.line(line), column - 1)):
+        if error.code in _VAGUE and (meant := _form_at(index.line(line), column - 1)):
             form, (start, end) = meant
-            begin = fault.span[0] - column + 1
+            begin = error.span[0] - column + 1
             lines.add(line)
             help = f"write it like `{form.instead}`"
-            fault = Diagnostic("WIT135", form.reason, (begin + start, begin + end), help=help)
-        found.append(fault)
-    return sorted(found, key=lambda fault: fault.span)
+            error = Diagnostic("WIT135", form.reason, (begin + start, begin + end), help=help)
+        found.append(error)
+    return sorted(found, key=lambda error: error.span)
 
 
-def _rewrite_lines(faults: Iterable[Diagnostic], index: LineIndex) -> list[Diagnostic]:
+def _rewrite_lines(errors: Iterable[Diagnostic], index: LineIndex) -> list[Diagnostic]:
     """One diagnostic per erroneous line that `REWRITES` can translate."""
     columns: dict[tuple[int, int], list[int]] = {}
     """Error columns, by line number and start offset."""
-    for fault in faults:
-        line, column = index.locate(fault.span[0])
-        if fault.code in _REWRITTEN and len(index.line(line)) <= REWRITTEN_CHARS_MAX:
-            columns.setdefault((line, fault.span[0] - column + 1), []).append(column - 1)
+    for error in errors:
+        line, column = index.locate(error.span[0])
+        if error.code in _REWRITTEN and len(index.line(line)) <= REWRITTEN_CHARS_MAX:
+            columns.setdefault((line, error.span[0] - column + 1), []).append(column - 1)
     found = (_rewrite_line(index.line(line), begin, places) for (line, begin), places in columns.items())
     return [one for one in found if one is not None]
 
@@ -172,7 +172,7 @@ def _rewrite_line(text: str, begin: int, columns: Sequence[int]) -> Diagnostic |
     return None
 
 
-def _form_at(line: str, column: int) -> tuple[ForeignForm, tuple[int, int]] | None:
+def _form_at(line: str, column: int) -> tuple[OtherLanguageForm, tuple[int, int]] | None:
     """The other-language construct at a column, with its span; the error may surface just after it."""
     if len(line) > LINE_CHARS_MAX:
         return None

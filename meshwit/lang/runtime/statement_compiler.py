@@ -235,10 +235,10 @@ class StatementCompiler:
         if activity.inline and not activity.volatile:
             function = self.offer.implementation(activity.name, node.form)
             assert function is not None
-            in_parts = getattr(function, "in_parts", None)
-            if in_parts is not None:
+            in_chunks = getattr(function, "in_chunks", None)
+            if in_chunks is not None:
                 return self._compile_join(
-                    self.expressions.combine(node.arguments, in_parts, node.span, activity.name), node
+                    self.expressions.combine(node.arguments, in_chunks, node.span, activity.name), node
                 )
             made = self.expressions.counted(self.expressions.warnings.call(node, function), node.type, node.span)
             return self.expressions.combine(node.arguments, made, node.span, activity.name)

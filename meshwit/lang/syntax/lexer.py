@@ -182,24 +182,24 @@ def _report_bad_token(text: str, start: int, tokens: Tokens, limits: SourceLimit
     match kind:
         case "comment" if colour := _COLOUR.match(text, start):
             end = colour.end()
-            fault = Diagnostic("WIT113", "a colour is a string", (start, end), help=f'write `"{colour[0]}"`')
+            error = Diagnostic("WIT113", "a colour is a string", (start, end), help=f'write `"{colour[0]}"`')
             _append(tokens, STRING, f'"{colour[0]}"', start)
             tokens.ends[-1] = end
         case "comment":
             if found.startswith("/*") and not (len(found) > 3 and found.endswith("*/")):
                 tokens.gaps.add(len(tokens.kinds))  # never closed: the rest of the file is gone
-            fault = Diagnostic(
+            error = Diagnostic(
                 "WIT116", f"`{found[: 1 if found[0] == '#' else 2]}` does not begin a comment here", (start, start + 1)
             )
-            fault = msgspec.structs.replace(fault, help="comments are written between tildes: `~ ... ~`")
+            error = msgspec.structs.replace(error, help="comments are written between tildes: `~ ... ~`")
         case "open" if found.startswith("~="):
             end = start + 2
-            fault = Diagnostic(
+            error = Diagnostic(
                 "WIT136", "`~=` does not compare: `~` begins a comment", (start, end), "did you mean `!=`?"
             )
             _append(tokens, "!=", "~=", start)
         case "open":
-            fault = Diagnostic(
+            error = Diagnostic(
                 "WIT115",
                 "this comment is never closed",
                 (start, start + 1),
@@ -208,7 +208,7 @@ def _report_bad_token(text: str, start: int, tokens: Tokens, limits: SourceLimit
             )
             tokens.gaps.add(len(tokens.kinds))
         case "quotes":
-            fault = _quote_error(found, span)
+            error = _quote_error(found, span)
             _append(tokens, STRING, found, start)
         case "string":
             # A trailing `;`, brackets or comment are probably not part of the string.
@@ -217,7 +217,7 @@ def _report_bad_token(text: str, start: int, tokens: Tokens, limits: SourceLimit
                 inside = inside[: inside.rindex("~", 0, -1)]
             found = found[0] + inside.rstrip(")];, \t")
             end = start + len(found)
-            fault = Diagnostic(
+            error = Diagnostic(
                 "WIT111",
                 "this string is never closed",
                 (start, end),
@@ -226,19 +226,19 @@ def _report_bad_token(text: str, start: int, tokens: Tokens, limits: SourceLimit
             )
             _append(tokens, STRING, found, start)
         case "number":
-            fault = Diagnostic("WIT114", f"`{found[:40]}` is not a number", span, help=_number_help(found))
+            error = Diagnostic("WIT114", f"`{found[:40]}` is not a number", span, help=_number_help(found))
             _append(tokens, NUMBER, "0", start)
             tokens.ends[-1] = end
         case "operator":
             joins = found == "&" and (tokens.kinds[-1:] == [STRING] or text[end:].lstrip(" ")[:1] == '"')
             meant = "+" if joins else _MEANT[found]
             tokens.gaps.add(len(tokens.kinds))
-            fault = Diagnostic("WIT136", f"`{found}` is not an operator here", span, f"did you mean `{meant}`?")
+            error = Diagnostic("WIT136", f"`{found}` is not an operator here", span, f"did you mean `{meant}`?")
             _append(tokens, meant, found, start)
         case _:
-            fault = Diagnostic("WIT110", f"unexpected {_describe_characters(found)}", span, help=_other_help(found))
+            error = Diagnostic("WIT110", f"unexpected {_describe_characters(found)}", span, help=_other_help(found))
             tokens.gaps.add(len(tokens.kinds))
-    tokens.diagnostics.append(fault)
+    tokens.diagnostics.append(error)
     if len(tokens.diagnostics) >= limits.diagnostics:
         tokens.gaps.add(len(tokens.kinds))
         return None

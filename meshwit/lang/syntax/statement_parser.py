@@ -6,7 +6,7 @@ A broken statement is reported once and left out of its block; reading continues
 from __future__ import annotations
 
 from meshwit.lang.hints.other_language_names import plain_type_for
-from meshwit.lang.hints.other_language_statements import ForeignStatements
+from meshwit.lang.hints.other_language_statements import OtherLanguageStatements
 from meshwit.lang.syntax.lexer import CONSTANT, END, NAME, NUMBER, STRING, SourceLimits, Tokens
 from meshwit.lang.syntax.parser_recovery import OPERAND_START, BrokenStatementError
 from meshwit.lang.syntax.tree import (
@@ -40,7 +40,7 @@ _TAKES_ARGUMENTS = frozenset({"Return", "return", "Trace", "Pause", "Delay", "pr
 _ARITHMETIC = frozenset("+-*/%")
 
 
-class StatementParser(ForeignStatements):
+class StatementParser(OtherLanguageStatements):
     """Reads statements at the cursor.
 
     Attributes:

@@ -1,4 +1,4 @@
-"""Converts the results of foreign code within a task to script values."""
+"""Converts the results of third-party code within a task to script values."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def load_converting(
         is_raw = (
             context.for_program and registry.implementations[activity.name, form].calls_function
         )  # its caller takes any value
-        if is_raw or not registry.is_foreign(activity) or returns is None or not offer.types[returns].holds_any:
+        if is_raw or not registry.is_third_party(activity) or returns is None or not offer.types[returns].holds_any:
             return function
 
         def call(*values: Any) -> Any:
@@ -55,10 +55,10 @@ def load_converting(
 
 
 def _list_passed_on(packed: list[Any], registry: Registry, *, is_passed: bool) -> Iterator[str]:
-    """The activities of a packed call whose results may reach a foreign one, as a value of no declared type."""
+    """The activities of a packed call whose results may reach a third-party one, as a value of no declared type."""
 
     def takes_any(name: str) -> bool:
-        if (activity := registry.offer.activities.get(name)) is None or not registry.is_foreign(activity):
+        if (activity := registry.offer.activities.get(name)) is None or not registry.is_third_party(activity):
             return False
         kinds = (registry.offer.types.get(each.type) for form in activity.forms for each in form.parameters)
         return any(kind is not None and kind.holds_any for kind in kinds)

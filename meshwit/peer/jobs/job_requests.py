@@ -498,7 +498,7 @@ class JobRequests:
 
     async def thumbnails(self, job: str) -> list[ResultView]:
         """A job's thumbnails, stored here or on another peer, as results."""
-        found = await self.known_jobs.pictures.results(job)
+        found = await self.known_jobs.thumbnails.results(job)
         if not found and (data := await self._remote_jobs.thumbnails(job)):
             with contextlib.suppress(msgspec.MsgspecError):
                 return msgspec.msgpack.decode(data, type=list[ResultView])
@@ -506,7 +506,7 @@ class JobRequests:
 
     async def thumbnail(self, hash: str, size: int) -> bytes:
         """A thumbnail of a result file, made where the file is stored; empty if none."""
-        return await self.known_jobs.pictures.of(hash, size) or await self._remote_jobs.thumbnail(hash, size)
+        return await self.known_jobs.thumbnails.of(hash, size) or await self._remote_jobs.thumbnail(hash, size)
 
     async def file(self, hash: str, size: int) -> Path:
         """A file among the results of a job, fetched from other peers if it is not here."""

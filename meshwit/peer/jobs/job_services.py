@@ -118,9 +118,9 @@ class JobServices:
                 device, self.leader_service, self._term_changed, self._job_over, self._make_replication
             )
         replication = self.replicated.replication if self.replicated is not None else None
-        self._pictures = JobThumbnails(device.find_file, replication)
+        self._thumbnails = JobThumbnails(device.find_file, replication)
         self.known_jobs = KnownJobs(
-            device.me, device.name, self.leader_service, self.replicated, self._name_of, self._pictures, mesh.policy
+            device.me, device.name, self.leader_service, self.replicated, self._name_of, self._thumbnails, mesh.policy
         )
         self.remote_jobs = RemoteJobsClient(
             me=device.me,
@@ -215,7 +215,7 @@ class JobServices:
 
     async def close(self) -> None:
         """End the jobs tied to this peer; other peers continue the rest."""
-        self._pictures.close()
+        self._thumbnails.close()
         self.remote_jobs.close()
         if self.replicated is not None:
             await self.replicated.close()
@@ -273,7 +273,7 @@ class JobServices:
         self.worker_service.on_job_end(job)
         running = self.known_jobs.running(job)
         if running is not None:
-            self._pictures.keep(running, self.known_jobs.outcome, self.remote_jobs.thumbnail)
+            self._thumbnails.keep(running, self.known_jobs.outcome, self.remote_jobs.thumbnail)
 
     def _term_changed(self, job: str, term: Term, took_over: bool) -> None:
         self.router.term_changed(job, term, took_over)

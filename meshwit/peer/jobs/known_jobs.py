@@ -55,7 +55,7 @@ class KnownJobs:
 
     Args:
         name_of: returns a peer's display name.
-        pictures: result thumbnails.
+        thumbnails: result thumbnails.
     """
 
     def __init__(
@@ -65,11 +65,11 @@ class KnownJobs:
         leader_service: LeaderService,
         replicated: ReplicatedJobs | None,
         name_of: Callable[[PeerId], str],
-        pictures: JobThumbnails,
+        thumbnails: JobThumbnails,
         policy: JobPolicy,
     ) -> None:
         self._policy = policy
-        self.pictures = pictures
+        self.thumbnails = thumbnails
         self._me = me
         self._name = name
         self._leader_service = leader_service

@@ -71,13 +71,13 @@ def _load_frame(file: Path) -> Image:
 
 def _preview(file: Path) -> bytes:
     try:
-        picture = _load_frame(file) if _starts_with(file, b"PK") else _load(file)
-        picture.thumbnail((SIDE, SIDE))
+        image = _load_frame(file) if _starts_with(file, b"PK") else _load(file)
+        image.thumbnail((SIDE, SIDE))
         for quality in QUALITIES:
-            found = encode_image(picture, "WEBP", quality)
+            found = encode_image(image, "WEBP", quality)
             if len(found) <= BYTES_MAX:
                 return found
-        picture.thumbnail((SIDE // 2, SIDE // 2))
-        return encode_image(picture, "WEBP", QUALITIES[-1])
+        image.thumbnail((SIDE // 2, SIDE // 2))
+        return encode_image(image, "WEBP", QUALITIES[-1])
     except (ImportError, ValueError, OSError, zipfile.BadZipFile):
         return b""

@@ -81,17 +81,17 @@ class JobThumbnails:
         del outcome  # its process may end now
         shown = [(view, file) for view in views for file in view.files if _is_image(file)]
         chosen = [shown[at * len(shown) // KEPT_MAX] for at in range(KEPT_MAX)] if len(shown) > KEPT_MAX else shown
-        pictures: dict[str, bytes] = {}
+        thumbnails: dict[str, bytes] = {}
         kept: dict[str, ResultView] = {}
         for view, file in chosen:
-            picture = pictures.get(file.hash) or await self.of(file.hash, file.size) or await ask(file.hash, file.size)
-            if picture:
-                pictures[file.hash] = picture
+            thumbnail = thumbnails.get(file.hash) or await self.of(file.hash, file.size) or await ask(file.hash, file.size)
+            if thumbnail:
+                thumbnails[file.hash] = thumbnail
                 before = kept.get(view.name) or msgspec.structs.replace(view, files=[])
                 kept[view.name] = msgspec.structs.replace(before, files=[*before.files, file])
-        if pictures:
+        if thumbnails:
             data = msgspec.msgpack.encode(list(kept.values()))
-            await self._past(lambda past: past.add_thumbnails(job, data, pictures), None)
+            await self._past(lambda past: past.add_thumbnails(job, data, thumbnails), None)
 
     async def _past(self, question: Callable[[HistoryStore], Any], otherwise: Any) -> Any:
         if self._replication is not None:

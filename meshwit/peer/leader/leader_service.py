@@ -50,7 +50,7 @@ from meshwit.peer.leader.ended_jobs import EndedJobs
 from meshwit.peer.leader.file_sending import TaskFolder
 from meshwit.peer.leader.held_messages import HeldMessages
 from meshwit.peer.leader.job_leader import JobLeader
-from meshwit.peer.leader.lasting_callers import LastingCallers, find_process
+from meshwit.peer.leader.persistent_callers import PersistentCallers, find_process
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
 from meshwit.peer.leader.process.pool import ScriptProcesses
 from meshwit.peer.leader.process.runtime import ScriptHost
@@ -154,7 +154,7 @@ class LeaderService:
         self._loop = asyncio.get_running_loop()
         self._numbers = itertools.count(1)
         self._steps: dict[int, RunningJob] = {}
-        self._callers = LastingCallers(send)
+        self._callers = PersistentCallers(send)
         self._origins = BlobOrigins()
         self._messenger = WorkerMessenger(
             me=me,

@@ -161,7 +161,7 @@ class CloseStep(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """Forget the step; with `cancel`, kill its tasks.
 
     Attributes:
-        ended_tenant: the step was closed before, and now its caller has ended too; see `leader.lasting_callers`.
+        ended_tenant: the step was closed before, and now its caller has ended too; see `leader.persistent_callers`.
     """
 
     step: int

@@ -33,7 +33,7 @@ _CUSUM_ALARM: Final = 6.0
 _CUSUM_SLACK: Final = 0.5
 _CLIP: Final = 4.0
 _SIGMA_MIN: Final = 0.05
-_DOUBTED: Final = 4.0
+_PRECISION_AFTER_CHANGE: Final = 4.0
 """Precision of the prior of a peer whose speed has changed: an error of 0.5."""
 _VARIANCE_PRIOR: Final = 0.25
 _VARIANCE_PRIOR_WEIGHT: Final = 2.0
@@ -132,7 +132,7 @@ class PeerRate:
             self.count, self.mean = self.up_count, self.up_sum / self.up_count
         else:
             self.count, self.mean = self.down_count, self.down_sum / self.down_count
-        self.precision = min(self.precision, _DOUBTED)
+        self.precision = min(self.precision, _PRECISION_AFTER_CHANGE)
         self.reset_cusum()
         return True
 

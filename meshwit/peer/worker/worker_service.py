@@ -53,7 +53,7 @@ from meshwit.peer.protocol.tasks import (
 from meshwit.peer.worker import effects as do
 from meshwit.peer.worker.file_view_fallback import StepViews
 from meshwit.peer.worker.hosted_step import HostedStep
-from meshwit.peer.worker.lasting_steps import LastingSteps
+from meshwit.peer.worker.persistent_steps import PersistentSteps
 from meshwit.peer.worker.output_streaming import EarlyOutputs
 from meshwit.peer.worker.step_admission import LeaderStanding, StepAdmission, StepRefusedError, TaskSetup
 from meshwit.peer.worker.step_environments import StepEnvironments
@@ -138,7 +138,7 @@ class WorkerService:
         self._is_own = is_own
         self.host.slot_grants.resources.supply = supply
         self.pools = PoolSet(pool)
-        self.lasting_steps = LastingSteps(self.host, self.pools)
+        self.persistent_steps = PersistentSteps(self.host, self.pools)
         self.environments = StepEnvironments(self._spawn, self._announce, self._refuse)
         self._views = StepViews(lambda *refusal: self._loop.call_soon(self._refuse, *refusal), self._notify_caller)
         self._pool_options = pool_options or {}
@@ -207,7 +207,7 @@ class WorkerService:
             case CancelItems():
                 self._perform(self.host.cancel_items(leader, message))
             case CloseStep() if message.ended_tenant:
-                self.lasting_steps.end(leader, message.ended_tenant)
+                self.persistent_steps.end(leader, message.ended_tenant)
             case CloseStep():
                 self._perform(self.host.close(leader, message, now))
             case ResultsDurable():
@@ -219,13 +219,13 @@ class WorkerService:
     def leader_left(self, leader: PeerId) -> None:
         """Handle a lost leader."""
         self._perform(self.host.leader_left(leader, self._loop.time()))
-        self.lasting_steps.end(leader)
+        self.persistent_steps.end(leader)
         self.feed()
 
     def disown(self, leader: PeerId) -> None:
         """Stop running code from a leader that no longer has the same owner."""
         self._perform(self.host.disown(leader, DISOWNED, self._loop.time()))
-        self.lasting_steps.end(leader)
+        self.persistent_steps.end(leader)
         self.feed()
 
     def apply_policy(self) -> None:
@@ -491,7 +491,7 @@ class WorkerService:
                 once=opened.once,
                 tenant=tenant,
                 tasks_max=setup.tasks_max,
-                warms_up=self.lasting_steps.open(effect.number, is_own=standing.same_person),
+                warms_up=self.persistent_steps.open(effect.number, is_own=standing.same_person),
                 on_death=partial(self._process_died, effect.number),
             )
 
@@ -586,8 +586,8 @@ class WorkerService:
             return
         shared = msgspec.structs.replace(viewed, shares_software=UNGUARDED not in self.capabilities, job=opened.job)
         # A template outlasts its first program, so it asks through whichever step of that leader is running.
-        lasting = self.view_access(step.number, step.leader, "templates")
-        template = msgspec.structs.replace(shared, access=lasting, live_paths=())
+        access = self.view_access(step.number, step.leader, "templates")
+        template = msgspec.structs.replace(shared, access=access, live_paths=())
         prepare_views(shared, None if opened.resources.gpu_count else template)  # CUDA reads its variable only once
 
     def _announce(self, step: HostedStep, note: str) -> None:
@@ -621,7 +621,7 @@ class WorkerService:
         self._perform(self.host.refuse(number, reason, self._loop.time()))
 
     def _end_step(self, number: int, *, cancel: bool, is_complete: bool) -> None:
-        self.lasting_steps.close(number)
+        self.persistent_steps.close(number)
         self._activities.pop(number, None)
         self._sandboxed.discard(number)
         self.environments.close(number)

@@ -108,7 +108,7 @@ def render(
         target = Path(folder) / "frame.png"
         call_blender(
             blend,
-            "plain_images.picture",
+            "plain_images.render_image",
             root=root,
             target=str(target),
             frame=task.frame,

@@ -42,8 +42,8 @@ def list_bundle(archive: zipfile.ZipFile) -> list[BundledFile]:
 def bundle_files(files: Sequence[SceneFileValue], blobs: BlobSource, *, named: bool = False) -> Blob:
     """Bundle the files; `named` forces an archive, which keeps their names. Raises OSError."""
     if len(files) == 1 and not named:
-        picture: Blob = files[0].content
-        return picture
+        image: Blob = files[0].content
+        return image
     with tempfile.TemporaryDirectory() as folder:
         target = Path(folder) / "frame.zip"
         with zipfile.ZipFile(target, "w", zipfile.ZIP_STORED, allowZip64=True) as archive:

@@ -24,7 +24,7 @@ _FORMATS: Final = (
     "png jpe?g exr tiff? webp bmp tga hdr dpx cin jp2 j2c rgb iris "
     "mp4 m4v mkv mov avi webm mpe?g m2v dvd vob ogv ogg flv dv ts"
 )
-_PICTURE: Final = re.compile(rf"[^.].*(\.({'|'.join(_FORMATS.split())})|\d[^.]*)", re.IGNORECASE | re.DOTALL)
+_IMAGE_NAME: Final = re.compile(rf"[^.].*(\.({'|'.join(_FORMATS.split())})|\d[^.]*)", re.IGNORECASE | re.DOTALL)
 """Image and video file names. Those without an extension have a frame number with no dot after it."""
 _DRIVE: Final = re.compile(r"[A-Za-z]:[\\/]")
 
@@ -52,7 +52,7 @@ class FramePaths:
     def place(self, folder: str, name: str) -> Path:
         """The path for a file. Raises ValueError if the scene does not write there or it is not an image."""
         parts = PurePosixPath(name.replace("\\", "/").replace(BLEND_NAME, self._blend)).parts
-        if folder not in self._folders or not parts or ":" in name or not _PICTURE.fullmatch(parts[-1]):
+        if folder not in self._folders or not parts or ":" in name or not _IMAGE_NAME.fullmatch(parts[-1]):
             raise ValueError(f"the scene writes no file {name!r} to {folder!r}")
         if any(part.startswith((".", "/")) for part in parts):
             raise ValueError(f"{name!r} leads out of {folder!r}")

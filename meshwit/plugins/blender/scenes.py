@@ -235,18 +235,18 @@ class Scenes(Controller):
         blend, root = stored_scenes.unpack(scene, files or (), context.cache)
         with tempfile.TemporaryDirectory(dir=context.scratch) as folder:
             (here := Path(folder) / "film").mkdir()
-            pictures = [Path(folder) / f"{number:06}.png" for number in range(len(frames))]
-            for picture, frame in zip(pictures, frames, strict=True):
-                shutil.copyfile(frame.path, picture)
+            images = [Path(folder) / f"{number:06}.png" for number in range(len(frames))]
+            for image, frame in zip(images, frames, strict=True):
+                shutil.copyfile(frame.path, image)
             made = call_blender(
                 blend,
-                "video_encoding.film",
+                "video_encoding.encode_video",
                 root=root,
                 folder=str(here),
                 scene=name,
                 first=first,
                 step=step,
-                pictures=[str(each) for each in pictures],
+                images=[str(each) for each in images],
             )
             return context.blobs.put_file(Path(made), media_type(made))
 

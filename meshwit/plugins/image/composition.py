@@ -9,7 +9,7 @@ from meshwit.lang.types import describe
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.anchors import place_at
-from meshwit.plugins.image.file_formats import Picture, check_size
+from meshwit.plugins.image.file_formats import PillowImage, check_size
 from meshwit.plugins.variables.simple import Color
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ else:
     Image = lazy_module("PIL.Image")
 
 
-def image_from_numbers(values: Any, colors: Sequence[Color], low: float | None, high: float | None) -> Picture:
+def image_from_numbers(values: Any, colors: Sequence[Color], low: float | None, high: float | None) -> PillowImage:
     """Map rows of numbers to pixels, interpolating from the first colour at `low` to the last at `high`.
 
     `low` and `high` default to the minimum and maximum. Raises ValueError.
@@ -52,15 +52,15 @@ def _rows(values: Any) -> Any:
     return np.where(np.isnan(numbers), np.nanmin(numbers), numbers)
 
 
-def pad(picture: Picture, size: tuple[int, int], background: Color) -> Picture:
+def pad(image: PillowImage, size: tuple[int, int], background: Color) -> PillowImage:
     """Centre an image on a background, shrinking it in place if it does not fit."""
-    picture.thumbnail(size, Image.Resampling.LANCZOS)
+    image.thumbnail(size, Image.Resampling.LANCZOS)
     whole = Image.new("RGBA", size, (background.r, background.g, background.b, background.a))
-    whole.alpha_composite(picture.convert("RGBA"), ((size[0] - picture.width) // 2, (size[1] - picture.height) // 2))
+    whole.alpha_composite(image.convert("RGBA"), ((size[0] - image.width) // 2, (size[1] - image.height) // 2))
     return whole if background.a < 255 else whole.convert("RGB")
 
 
-def join_tiles(tiles: Sequence[Picture], columns: int) -> Picture:
+def join_tiles(tiles: Sequence[PillowImage], columns: int) -> PillowImage:
     """The tiles side by side, in rows and without gaps. Raises ValueError if they do not fit together."""
     if not 1 <= columns <= len(tiles):
         raise ValueError(f"{len(tiles)} tiles cannot be arranged in {columns} columns")
@@ -89,34 +89,34 @@ def join_tiles(tiles: Sequence[Picture], columns: int) -> Picture:
 
 
 def overlay(
-    image: Picture, picture: Picture, x: int, y: int, width: int | None, opacity: float, corner: str
-) -> Picture:
+    image: PillowImage, front: PillowImage, x: int, y: int, width: int | None, opacity: float, corner: str
+) -> PillowImage:
     """Overlay one image on another; negative offsets are from the opposite edges. Raises ValueError."""
     if not 0 <= opacity <= 1:
         raise ValueError(f"opacity must be from 0 to 1, got {opacity}")
     if width is not None:
-        height = max(1, round(picture.height * width / max(1, picture.width)))
-        picture = picture.resize(check_size(width, height, "an overlay"), Image.Resampling.LANCZOS)
+        height = max(1, round(front.height * width / max(1, front.width)))
+        front = front.resize(check_size(width, height, "an overlay"), Image.Resampling.LANCZOS)
     if corner not in ("TopLeft", "Center") and min(x, y) < 0:
         raise ValueError(f'distances from the corner "{corner}" must not be negative, got ({x}, {y})')
     if corner == "TopLeft":
         corner = ("Bottom" if y < 0 else "Top") + ("Right" if x < 0 else "Left")
-    left, top = place_at(corner, image.size, picture.size, (abs(x), abs(y)))
+    left, top = place_at(corner, image.size, front.size, (abs(x), abs(y)))
     if corner == "Center":
         left, top = left + x, top + y
-    if left + picture.width <= 0 or top + picture.height <= 0 or left >= image.width or top >= image.height:
+    if left + front.width <= 0 or top + front.height <= 0 or left >= image.width or top >= image.height:
         raise ValueError(
-            f"an overlay of {picture.width} x {picture.height} pixels at ({x}, {y}) is outside the image of "
+            f"an overlay of {front.width} x {front.height} pixels at ({x}, {y}) is outside the image of "
             f"{image.width} x {image.height}"
         )
-    if left < 0 or top < 0 or left + picture.width > image.width or top + picture.height > image.height:
+    if left < 0 or top < 0 or left + front.width > image.width or top + front.height > image.height:
         warn(
             "content-cut",
-            f"an overlay of {picture.width} x {picture.height} pixels at ({x}, {y}) is cut at the edge of the "
+            f"an overlay of {front.width} x {front.height} pixels at ({x}, {y}) is cut at the edge of the "
             f"image of {image.width} x {image.height}",
         )
     layer = Image.new("RGBA", image.size, (0, 0, 0, 0))
-    seen = picture.convert("RGBA")
+    seen = front.convert("RGBA")
     seen.putalpha(seen.getchannel("A").point(lambda value: value * opacity))
     layer.paste(seen, (left, top))
     whole = Image.alpha_composite(image.convert("RGBA"), layer)

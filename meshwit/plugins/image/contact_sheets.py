@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.anchors import place_at
-from meshwit.plugins.image.file_formats import Picture, check_size
+from meshwit.plugins.image.file_formats import PillowImage, check_size
 from meshwit.plugins.image.fonts import Font, font_for
 from meshwit.plugins.variables.simple import Color
 
@@ -25,18 +25,18 @@ CELL_MIN, CELL_MAX = 16, 4096
 
 def contact_sheet(
     count: int,
-    picture: Callable[[int], Picture | None],
+    load: Callable[[int], PillowImage | None],
     columns: int,
     cell: int,
     captions: Sequence[str | None],
     ground: Color,
     given_font: bytes = b"",
-) -> Picture:
+) -> PillowImage:
     """A sheet of images in rows, each fitted into a square cell, with a caption below it.
 
     Args:
         count: number of images.
-        picture: gives the image at a position, so that only one is in memory at a time; None leaves the cell empty.
+        load: gives the image at a position, so that only one is in memory at a time; None leaves the cell empty.
         columns: 0 for an about square sheet.
         cell: pixels along a side.
         captions: as many as images, or none.
@@ -67,7 +67,7 @@ def contact_sheet(
     for position in range(count):
         left = gap + position % columns * (cell + gap)
         top = gap + position // columns * (cell + gap + line)
-        one = picture(position)
+        one = load(position)
         if one is not None:
             one.thumbnail((cell, cell), Image.Resampling.LANCZOS)
             place = left + (cell - one.width) // 2, top + (cell - one.height) // 2
@@ -110,8 +110,8 @@ def text_color_on(ground: Color) -> Color:
 
 
 def write_text(
-    image: Picture, text: str, x: int, y: int, size: int, ink: Color, font: bytes = b"", corner: str = "TopLeft"
-) -> Picture:
+    image: PillowImage, text: str, x: int, y: int, size: int, ink: Color, font: bytes = b"", corner: str = "TopLeft"
+) -> PillowImage:
     """Writes text at a distance of (x, y) from a corner of the image, on several lines if it has line breaks.
 
     Raises ValueError: a size out of range, a font that cannot be used, an unknown corner.

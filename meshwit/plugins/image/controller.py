@@ -31,7 +31,7 @@ from meshwit.plugins.image.composition import image_from_numbers, join_tiles, ov
 from meshwit.plugins.image.contact_sheets import contact_sheet, write_text
 from meshwit.plugins.image.file_formats import (
     MEDIA_TYPES,
-    Picture,
+    PillowImage,
     check_size,
     encode_image,
     identify,
@@ -52,7 +52,7 @@ from meshwit.plugins.image.filters import (
 )
 from meshwit.plugins.image.high_bit_depth import FORMATS as DEEP_FORMATS
 from meshwit.plugins.image.high_bit_depth import DeepImage
-from meshwit.plugins.image.metadata.credits import PictureInfo, joined_info, overlaid_info
+from meshwit.plugins.image.metadata.credits import ImageInfo, joined_info, overlaid_info
 from meshwit.plugins.image.metadata.exif import keep_only_dpi, upright_size, without_gps
 from meshwit.plugins.image.metadata.field_reading import photo_facts
 from meshwit.plugins.image.metadata.keywords import without_position
@@ -353,9 +353,9 @@ class Images(Controller):
         A NULL from a skipped task leaves its cell empty. `font` works as in `Image.Text`, and metadata is kept as in
         `Image.Join`. Captions are one line.
         """
-        infos: list[PictureInfo] = []
+        infos: list[ImageInfo] = []
 
-        def load_image(position: int) -> Picture | None:
+        def load_image(position: int) -> PillowImage | None:
             if (image := images[position]) is None:
                 return None
             pixels = load_placed_image(image, scale_to=2 * cell)
@@ -471,9 +471,9 @@ class Images(Controller):
 
         Keeps the metadata common to all tiles, ignoring those without EXIF or credit, such as a caption strip.
         """
-        pictures = [load_edited_image(tile) for tile in tiles]
-        whole = join_tiles(pictures, columns)
-        whole.info = joined_info([each.info for each in pictures])
+        loaded = [load_edited_image(tile) for tile in tiles]
+        whole = join_tiles(loaded, columns)
+        whole.info = joined_info([each.info for each in loaded])
         return whole
 
     @activity(local=True, effect=True, writes="path", deferrable=True, prepare=_prepare_save)
@@ -494,6 +494,6 @@ def _size(image: BlobHandle) -> tuple[int, int]:
         return upright_size(found)
 
 
-def _load_for_format(kind: str, image: BlobHandle) -> Picture | DeepImage:
+def _load_for_format(kind: str, image: BlobHandle) -> PillowImage | DeepImage:
     """The pixels of an image, with as many bits as the format can hold."""
     return load_deep_image(image) if kind in DEEP_FORMATS else load_edited_image(image)

@@ -58,7 +58,7 @@ else:
     Image = lazy_module("PIL.Image")
     PngImagePlugin = lazy_module("PIL.PngImagePlugin")
 
-Picture: TypeAlias = "Image.Image"
+PillowImage: TypeAlias = "Image.Image"
 
 READABLE = ("PNG", "JPEG", "WEBP", "TIFF", "GIF", "BMP", "PPM", "JPEG2000", "AVIF", "HEIF", "TGA")
 """By Pillow. TGA has no signature, so it is tried last."""
@@ -109,7 +109,7 @@ def stretch_note(old: tuple[int, int], new: tuple[int, int]) -> str:
 
 
 @contextlib.contextmanager
-def open_image(source: Blob | Path | BinaryIO, name: str = "") -> Iterator[Picture]:
+def open_image(source: Blob | Path | BinaryIO, name: str = "") -> Iterator[PillowImage]:
     """Opens an image without decoding it; size, format and mode are known.
 
     Args:
@@ -135,7 +135,7 @@ def open_image(source: Blob | Path | BinaryIO, name: str = "") -> Iterator[Pictu
         yield image
 
 
-def _open_any(file: BinaryIO, shown: str, stack: contextlib.ExitStack) -> Picture:
+def _open_any(file: BinaryIO, shown: str, stack: contextlib.ExitStack) -> PillowImage:
     """Open an image with the reader for its format. Raises Pillow's errors."""
     head = file.read(64)
     file.seek(0)
@@ -180,7 +180,7 @@ def _read_heic(shown: str) -> None:
         ) from None
 
 
-def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
+def load_image(source: Blob | Path, scale_to: int | None = None) -> PillowImage:
     """The pixels of an image: mode L, RGB or RGBA, upright, in sRGB.
 
     Args:
@@ -209,7 +209,7 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
     return pixels
 
 
-def load_edited_image(source: Blob) -> Picture:
+def load_edited_image(source: Blob) -> PillowImage:
     """Like `load_image`, for editing an image; warns about what is lost."""
     with open_image(source) as image:
         loss_warnings.warn_lost_depth(image)
@@ -218,7 +218,7 @@ def load_edited_image(source: Blob) -> Picture:
     return load_image(source)
 
 
-def load_placed_image(source: Blob, scale_to: int | None = None) -> Picture:
+def load_placed_image(source: Blob, scale_to: int | None = None) -> PillowImage:
     """Like `load_image`, for an image placed in another; warns about lost colours."""
     with open_image(source) as image:
         loss_warnings.warn_lost_colors(image)
@@ -237,7 +237,7 @@ def _decode(image: Any) -> None:
     refuse_early_end(data, image)
 
 
-def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | DeepImage:
+def load_deep_image(source: Blob, scale_to: int | None = None) -> PillowImage | DeepImage:
     """Like `load_image`, but a 16-bit file keeps its depth and its colour space."""
     with open_image(source) as image:
         colors, grey = high_bit_depth.has_deep_colors(image), image.mode.startswith("I;16")
@@ -305,7 +305,7 @@ _ORIENTATIONS = {
 }
 
 
-def _to_eight_bits(image: Picture, shown: str) -> Picture:
+def _to_eight_bits(image: PillowImage, shown: str) -> PillowImage:
     mode = image.mode
     if mode == "I" or mode.startswith("I;16"):
         return high_bit_depth.shallow_grey(image)
@@ -333,14 +333,14 @@ def is_image_value(value: object) -> bool:
     )
 
 
-def to_image(value: Any) -> Picture:
+def to_image(value: Any) -> PillowImage:
     """A Pillow image, or a uint8 array of shape (h, w), (h, w, 3) or (h, w, 4), as an image in mode L, RGB or RGBA."""
     if isinstance(value, Image.Image):
-        picture, info = _to_eight_bits(value, f"a Pillow image of mode {value.mode}"), preserved_info(value)
-        if any(info.get(name) != picture.info.get(name) for name in ("exif", "xmp")):
-            picture = picture.copy()
-            picture.info = dict(info)
-        return picture
+        image, info = _to_eight_bits(value, f"a Pillow image of mode {value.mode}"), preserved_info(value)
+        if any(info.get(name) != image.info.get(name) for name in ("exif", "xmp")):
+            image = image.copy()
+            image.info = dict(info)
+        return image
     pixels: NDArray[Any] = value
     if pixels.dtype != np.uint8 or not (pixels.ndim == 2 or (pixels.ndim == 3 and pixels.shape[2] in (3, 4))):
         raise ValueError(
@@ -353,8 +353,8 @@ def to_image(value: Any) -> Picture:
 
 def store_image(value: Any, blobs: BlobSource) -> Blob:
     """Stores pixels as a PNG, with little compression, because the next activity soon reads it again."""
-    picture = value if isinstance(value, DeepImage) else to_image(value)
-    return blobs.put(encode_image(picture, "PNG", fast=True), MEDIA_TYPES["PNG"])
+    image = value if isinstance(value, DeepImage) else to_image(value)
+    return blobs.put(encode_image(image, "PNG", fast=True), MEDIA_TYPES["PNG"])
 
 
 def put_image_bytes(data: bytes | bytearray | memoryview, blobs: BlobSource) -> Blob:
@@ -385,7 +385,7 @@ def identify(source: Blob | BinaryIO, name: str = "") -> str:
     return _OTHER_MEDIA_TYPES.get(kind) or Image.MIME.get(kind, f"image/{kind.lower()}")
 
 
-def encode_image(image: Picture | DeepImage, kind: str, quality: int | None = None, *, fast: bool = False) -> bytes:
+def encode_image(image: PillowImage | DeepImage, kind: str, quality: int | None = None, *, fast: bool = False) -> bytes:
     """Encodes pixels as an image file. Transparency becomes white if the format has none.
 
     Args:
@@ -451,7 +451,7 @@ def _metadata_options(kind: str, info: dict[Any, Any]) -> dict[str, Any]:
     return options
 
 
-def flatten(image: Picture, red: int = 255, green: int = 255, blue: int = 255) -> Picture:
+def flatten(image: PillowImage, red: int = 255, green: int = 255, blue: int = 255) -> PillowImage:
     """The image without transparency, over a background colour, white by default."""
     if image.mode != "RGBA":
         return image

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.file_formats import Picture, check_size, load_deep_image, load_edited_image
+from meshwit.plugins.image.file_formats import PillowImage, check_size, load_deep_image, load_edited_image
 from meshwit.plugins.image.high_bit_depth import DeepImage
 from meshwit.plugins.variables.simple import Color
 
@@ -23,7 +23,7 @@ else:
 
 _SEPIA = (0.393, 0.769, 0.189, 0.0, 0.349, 0.686, 0.168, 0.0, 0.272, 0.534, 0.131, 0.0)
 
-FILTERS: dict[str, Callable[[Picture], Picture]] = {
+FILTERS: dict[str, Callable[[PillowImage], PillowImage]] = {
     "Blur": lambda image: image.filter(ImageFilter.GaussianBlur(_blur_radius(image))),
     "Sharpen": lambda image: image.filter(ImageFilter.SHARPEN),
     "Contour": lambda image: image.filter(ImageFilter.CONTOUR),
@@ -38,7 +38,7 @@ FILTERS: dict[str, Callable[[Picture], Picture]] = {
     "Equalize": lambda image: ImageOps.equalize(image),
     "None": lambda image: image,
 }
-_OF_VISIBLE: dict[str, Callable[[Picture, Picture], Picture]] = {
+_OF_VISIBLE: dict[str, Callable[[PillowImage, PillowImage], PillowImage]] = {
     "autocontrast": lambda image, alpha: ImageOps.autocontrast(image, cutoff=1, mask=alpha),
     "equalize": lambda image, alpha: ImageOps.equalize(image, alpha),
 }
@@ -50,7 +50,7 @@ else:
     Pillow = lazy_module("PIL.Image")
 
 
-def apply_filter(image: Picture, name: str) -> Picture:
+def apply_filter(image: PillowImage, name: str) -> PillowImage:
     """The image after a filter; transparent parts stay transparent. Raises ValueError, which lists the filters."""
     change = _BY_LOWER_NAME.get(name.lower())
     if change is None:
@@ -65,7 +65,7 @@ def apply_filter(image: Picture, name: str) -> Picture:
     return changed
 
 
-def with_contrast(image: Picture, factor: float) -> Picture:
+def with_contrast(image: PillowImage, factor: float) -> PillowImage:
     """The image with more contrast around the mean of its visible pixels."""
     enhancer = ImageEnhance.Contrast(image)
     if image.mode == "RGBA" and (alpha := image.getchannel("A")).getbbox():
@@ -75,17 +75,17 @@ def with_contrast(image: Picture, factor: float) -> Picture:
     return enhancer.enhance(factor)
 
 
-def _extend_edge_colors(image: Picture) -> Picture:
+def _extend_edge_colors(image: PillowImage) -> PillowImage:
     """Fill a cut-out's invisible pixels with neighbouring colours, so that they do not bleed into its edge."""
     around = image.convert("RGBa").filter(ImageFilter.BoxBlur(3 * _blur_radius(image))).convert("RGBA")
     return Image.composite(image, around, image.getchannel("A").point(lambda value: 255 * bool(value))).convert("RGB")
 
 
-def _blur_radius(image: Picture) -> float:
+def _blur_radius(image: PillowImage) -> float:
     return max(1.0, min(image.size) / 200)
 
 
-def fit_image(image: Blob, width: int, height: int) -> Picture | DeepImage:
+def fit_image(image: Blob, width: int, height: int) -> PillowImage | DeepImage:
     """The image scaled down to fit a box. Raises ValueError."""
     check_size(width, height, "a box")
     pixels = load_deep_image(image, scale_to=2 * max(width, height))
@@ -93,7 +93,7 @@ def fit_image(image: Blob, width: int, height: int) -> Picture | DeepImage:
     return pixels
 
 
-def rotate_image(image: Blob, degrees: float, background: Color | None, *, expand: bool) -> Picture | DeepImage:
+def rotate_image(image: Blob, degrees: float, background: Color | None, *, expand: bool) -> PillowImage | DeepImage:
     """The result of `Image.Rotate`. Raises ValueError."""
     if not math.isfinite(degrees):
         raise ValueError(f"degrees must be a finite number, got {degrees}")
@@ -112,14 +112,14 @@ def rotate_image(image: Blob, degrees: float, background: Color | None, *, expan
     return pixels.rotate(degrees, Pillow.Resampling.BICUBIC, expand=expand, fillcolor=ground)
 
 
-def enhance_image(image: Blob, change: Callable[[Picture], Picture], factor: float) -> Picture:
+def enhance_image(image: Blob, change: Callable[[PillowImage], PillowImage], factor: float) -> PillowImage:
     """As `edit_image`, for a change by a factor. Raises ValueError."""
     if not (math.isfinite(factor) and 0 <= factor <= 1000):
         raise ValueError(f"factor must be from 0 to 1000, got {factor}")
     return edit_image(image, change)
 
 
-def edit_image(image: Blob, change: Callable[[Picture], Picture]) -> Picture:
+def edit_image(image: Blob, change: Callable[[PillowImage], PillowImage]) -> PillowImage:
     """Apply a pixel edit, keeping the photo's metadata."""
     pixels = load_edited_image(image)
     metadata = pixels.info

@@ -63,12 +63,12 @@ class ExrImage(ImageFile.ImageFile):
         """Decode the pixels."""
         if not self._is_loaded:
             planes = self._read(lambda part: {name: each.pixels for name, each in part.channels.items()})[self._part]
-            matrix, picture = _matrix_to_rec709(self._header), Image.new(self.mode, self.size)
+            matrix, image = _matrix_to_rec709(self._header), Image.new(self.mode, self.size)
             left, top = map(int, self._header["dataWindow"][0] - self._header["displayWindow"][0])
             for row in range(0, len(planes[self._channels[0]]), _BAND_ROWS):
                 band = np.dstack([planes[name][row : row + _BAND_ROWS] for name in self._channels])
-                picture.paste(Image.fromarray(_to_srgb(band, matrix)), (left, top + row))
-            self.im, self._is_loaded = picture.im, True
+                image.paste(Image.fromarray(_to_srgb(band, matrix)), (left, top + row))
+            self.im, self._is_loaded = image.im, True
         return Image.Image.load(self)
 
     def _read(self, take: Any, *, header_only: bool = False) -> list[Any]:

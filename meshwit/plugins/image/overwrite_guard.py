@@ -12,7 +12,7 @@ from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import preserve_camera_file
-from meshwit.plugins.image.file_formats import Picture, open_image
+from meshwit.plugins.image.file_formats import PillowImage, open_image
 from meshwit.plugins.image.metadata.exif import is_original, preserved_exif, taken_at
 
 if TYPE_CHECKING:
@@ -56,7 +56,7 @@ def preserve_photo(context: Context, file: Path, path: str, image: Blob, was: Re
     return is_of_camera
 
 
-def _look_alike(one: Picture, other: Picture) -> bool:
+def _look_alike(one: PillowImage, other: PillowImage) -> bool:
     """True if two opened images look alike; False if either is corrupt or a solid colour."""
     try:
         return statistics.correlation(_thumbnail_bytes(one), _thumbnail_bytes(other)) >= _ALIKE_FROM
@@ -64,7 +64,7 @@ def _look_alike(one: Picture, other: Picture) -> bool:
         return False
 
 
-def _thumbnail_bytes(image: Picture) -> bytes:
+def _thumbnail_bytes(image: PillowImage) -> bytes:
     size = _COMPARED_SIDE, _COMPARED_SIDE
     image.draft(None, size)
     upright = ImageOps.exif_transpose(image)

@@ -34,7 +34,7 @@ from meshwit.programs.run_variables import adapt_variables
 from meshwit.system import SYSTEM
 
 _SEARCH_VARIABLE: Final = "MESHWIT_PYTHON_OWN_PATH"
-"""Its entries are relative in the request, and lie in the copy when the run starts."""
+"""Its entries are relative in the request, and are in the copy when the run starts."""
 
 
 def execute_with_python(packed: Any, host: RunHost) -> Packed:

@@ -92,7 +92,7 @@ class StepRuns:
         self._supervisor: RunSupervisor | None = None
         """None until the leader's own device gets a run."""
         self._commits: dict[tuple[int, PeerId], Claim] = {}
-        self._told_delays = {""}
+        self._reported_delays = {""}
 
     @cached_property
     def _folder(self) -> CallerFolder:
@@ -247,8 +247,8 @@ class StepRuns:
     def _take_delay(self) -> str:
         """Return `RunSupervisor.explain_delay` if it is new."""
         delay = self._supervisor.explain_delay() if self._supervisor else ""
-        is_new = delay not in self._told_delays
-        self._told_delays.add(delay)
+        is_new = delay not in self._reported_delays
+        self._reported_delays.add(delay)
         return delay if is_new else ""
 
     def find_unlike(self, peer: PeerId) -> str:

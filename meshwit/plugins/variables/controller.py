@@ -362,7 +362,7 @@ def _range(kind: IntegerType | FloatingType | DecimalType) -> Callable[..., Any]
     def numbers(start: Any, stop: Any, step: Any = 1) -> Any:
         return list(chain.from_iterable(parts(start, stop, step)))
 
-    numbers.in_parts = parts  # type: ignore[attr-defined]  # for the leader of a job, see `statement_compiler`
+    numbers.in_chunks = parts  # type: ignore[attr-defined]  # for the leader of a job, see `statement_compiler`
     element = Annotated[Any, Script(kind.name)]
     numbers.__doc__ = "The numbers from `start`, by `step`, up to but excluding `stop`."
     numbers.__annotations__ = {

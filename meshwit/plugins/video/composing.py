@@ -9,7 +9,7 @@ from pathlib import Path
 
 from meshwit.blob import Blob
 from meshwit.plugins.context import Context
-from meshwit.plugins.image.file_formats import Picture, load_image
+from meshwit.plugins.image.file_formats import PillowImage, load_image
 from meshwit.plugins.video.encoding import check_fps, encode_video
 
 _MISSING = ("Fail", "Hold", "Skip")
@@ -25,9 +25,9 @@ def compose(
     missing: str = "Fail",
 ) -> Blob:
     """An MP4 of the images in their order; the arguments are those of `Video.Compose`. Raises ValueError."""
-    pictures = _images(images, missing)
+    loaded = _images(images, missing)
     with new_video(context) as path:
-        encode_video(pictures, path, check_fps(fps), crf, width, height)
+        encode_video(loaded, path, check_fps(fps), crf, width, height)
         return context.blobs.put_file(path, "video/mp4")
 
 
@@ -38,7 +38,7 @@ def new_video(context: Context) -> Iterator[Path]:
         yield Path(folder) / "film.mp4"
 
 
-def _images(images: Sequence[Blob | None], missing: str) -> Iterator[tuple[str, Picture]]:
+def _images(images: Sequence[Blob | None], missing: str) -> Iterator[tuple[str, PillowImage]]:
     if missing not in _MISSING:
         raise ValueError(f'unknown value "{missing}" of missing: choose from {", ".join(_MISSING)}')
     gaps = [position for position, image in enumerate(images) if image is None]
@@ -53,7 +53,7 @@ def _images(images: Sequence[Blob | None], missing: str) -> Iterator[tuple[str, 
     return _load(images, hold=missing == "Hold")
 
 
-def _load(images: Sequence[Blob | None], *, hold: bool) -> Iterator[tuple[str, Picture]]:
+def _load(images: Sequence[Blob | None], *, hold: bool) -> Iterator[tuple[str, PillowImage]]:
     # Images missing at the very beginning are replaced by the first one.
     before = next(image for image in images if image is not None)
     for position, image in enumerate(images):

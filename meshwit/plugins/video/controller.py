@@ -122,7 +122,7 @@ class Videos(Controller):
             raise ValueError(f"step must be at least 1, got {step}")
         times = decoding.frame_times(video)
         wanted = range(start, len(times) if stop is None else stop, step)
-        return [store_image(picture, context.blobs) for picture in decoding.frames(video, wanted, times)]
+        return [store_image(image, context.blobs) for image in decoding.frames(video, wanted, times)]
 
     @activity(work=_count)
     def Concatenate(self, context: Context, videos: VideoCollection) -> Video:

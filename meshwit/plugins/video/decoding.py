@@ -17,7 +17,7 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
-from meshwit.plugins.image.file_formats import Picture, label_of
+from meshwit.plugins.image.file_formats import PillowImage, label_of
 from meshwit.plugins.video.containers import open_container
 from meshwit.plugins.video.display import Display, is_mirrored
 from meshwit.plugins.video.metadata import VideoMetadata
@@ -203,7 +203,7 @@ def frame_times(source: Blob) -> FrameTimes:
     return FrameTimes(shown, exact, starts if kind.startswith(_INDEXED) else [])
 
 
-def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iterator[Picture]:
+def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iterator[PillowImage]:
     """The frames with these numbers (ascending), each decoded on demand.
 
     Args:
@@ -246,11 +246,11 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
                     f"{label_of(source)} is interlaced, so its stills have combing artifacts: `Video.Convert` "
                     "removes them",
                 )
-            picture = display.to_image(frame)
+            image = display.to_image(frame)
             seconds = (frame.time or 0.0) - float((stream.start_time or 0) * stream.time_base)
             if exif := metadata.frame_exif(seconds):
-                picture.info["exif"] = exif
-            yield picture
+                image.info["exif"] = exif
+            yield image
             following = next(left, None)
             if following is None:
                 return

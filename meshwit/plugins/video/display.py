@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
-from meshwit.plugins.image.file_formats import Picture, check_size
+from meshwit.plugins.image.file_formats import PillowImage, check_size
 from meshwit.plugins.image.tone_mapping import color_table
 from meshwit.plugins.video.encoding import encoder_frame, is_encoder_frame
 
@@ -36,22 +36,22 @@ class Display:
         width, height = self._unrotated_size(frame)
         return (height, width) if frame.rotation % 180 else (width, height)
 
-    def to_image(self, frame: Any) -> Picture:
+    def to_image(self, frame: Any) -> PillowImage:
         """The image of a frame. Raises ValueError."""
         (width, height), rotation = self._unrotated_size(frame), frame.rotation
         self._warn_about_losses(frame)
         kind = av.video.reformatter.Interpolation
         how = kind.BICUBIC | kind.ACCURATE_RND | kind.FULL_CHR_H_INT  # the quicker way darkens by up to 2 of 255
-        picture: Picture = frame.reformat(width, height, "rgb24", interpolation=how, threads=1).to_image()
+        image: PillowImage = frame.reformat(width, height, "rgb24", interpolation=how, threads=1).to_image()
         if any(part.is_alpha for part in frame.format.components):
             alpha = frame.reformat(width, height, "rgba", interpolation="BICUBIC", threads=1).to_ndarray()[..., 3]
             if alpha.min() < 255:
-                picture.putalpha(Image.fromarray(alpha.copy()))
+                image.putalpha(Image.fromarray(alpha.copy()))
         if table := color_table(int(frame.color_trc), int(frame.color_primaries)):
-            picture = picture.filter(table)
+            image = image.filter(table)
         if is_mirrored(frame):
-            picture = picture.transpose(Image.Transpose.FLIP_TOP_BOTTOM)
-        return picture.rotate(rotation, expand=True) if rotation % 360 else picture
+            image = image.transpose(Image.Transpose.FLIP_TOP_BOTTOM)
+        return image.rotate(rotation, expand=True) if rotation % 360 else image
 
     def for_encoder(self, frame: Any, size: tuple[int, int], *, bars: bool) -> Any:
         """Like `encoder_frame` on the frame's image, but copies a frame that needs no change: an RGB round trip is

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
-from meshwit.plugins.image.file_formats import Picture, check_size, flatten, stretch_note
-from meshwit.plugins.image.metadata.credits import PictureInfo, has_credit, warn_lost_credit
+from meshwit.plugins.image.file_formats import PillowImage, check_size, flatten, stretch_note
+from meshwit.plugins.image.metadata.credits import ImageInfo, has_credit, warn_lost_credit
 from meshwit.plugins.video.containers import open_container
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ def check_fps(fps: float) -> Fraction:
 
 
 def encode_video(
-    pictures: Iterable[tuple[str, Picture]],
+    images: Iterable[tuple[str, PillowImage]],
     path: Path,
     fps: Fraction,
     crf: int,
@@ -69,7 +69,7 @@ def encode_video(
     """Writes a video.
 
     Args:
-        pictures: each image with its name for errors; transparent parts become black.
+        images: each image with its name for errors; transparent parts become black.
         path: of the MP4 to write.
         fps: frames per second.
         crf: 0 (best) to 51 (smallest); x264's constant rate factor.
@@ -85,23 +85,23 @@ def encode_video(
         OSError: the disk is full.
     """
     count = 0
-    credited: list[PictureInfo] = []
+    credited: list[ImageInfo] = []
     first: tuple[int, int] | None = None
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as container:
         stream: Any = None
-        for name, picture in pictures:
+        for name, image in images:
             if first is None:
-                first = picture.size
-                size = video_size(picture.size, width, height)
+                first = image.size
+                size = video_size(image.size, width, height)
                 stream = video_stream(container, fps, crf, size)
-            if len(credited) < _CREDITED_MAX and has_credit(picture.info):
-                credited.append(picture.info)
-            if picture.size != first:
+            if len(credited) < _CREDITED_MAX and has_credit(image.info):
+                credited.append(image.info)
+            if image.size != first:
                 raise ValueError(
-                    f"{name} has {picture.width} x {picture.height} pixels, the first has {first[0]} x {first[1]}: "
+                    f"{name} has {image.width} x {image.height} pixels, the first has {first[0]} x {first[1]}: "
                     "all images of a video must have the same size, which `Image.Pad` gives them"
                 )
-            frame = encoder_frame(picture, size)
+            frame = encoder_frame(image, size)
             frame.pts, frame.time_base = count, 1 / fps
             container.mux(stream.encode(frame))
             count += 1
@@ -175,9 +175,9 @@ def video_stream(
     return stream
 
 
-def encoder_frame(picture: Picture, size: tuple[int, int], *, bars: bool = False) -> Any:
+def encoder_frame(image: PillowImage, size: tuple[int, int], *, bars: bool = False) -> Any:
     """The image as a frame for the encoder, scaled to `size` or between black `bars` in it, with even sides."""
-    opaque = flatten(picture, 0, 0, 0).convert("RGB")
+    opaque = flatten(image, 0, 0, 0).convert("RGB")
     if opaque.size != size:
         method = Image.Resampling.LANCZOS
         opaque = ImageOps.pad(opaque, size, method) if bars else opaque.resize(size, method)

@@ -42,7 +42,7 @@ class Begin(msgspec.Struct, frozen=True, tag=True):
 
     Attributes:
         lock: the purpose of the folder's lock that keeps the runs of other jobs out.
-        scratch: the worker's folder for its own files, which may lie in the job's.
+        scratch: the worker's folder for its own files, which may be in the job's.
         command: this and the further fields are those of its `RunRequest`.
     """
 

@@ -91,7 +91,7 @@ class Claim:
     def generalize(self, path: str) -> set[_Shape]:
         """Return the shapes that a path may have; none unless it is named after an argument.
 
-        For `a.mov`, `a.log` may be `{.}.log` or `{/.}.log`, which differ for another run. What lies below a folder of
+        For `a.mov`, `a.log` may be `{.}.log` or `{/.}.log`, which differ for another run. What is below a folder of
         the run's own does not matter, unless the run names it.
         """
         if not (first := self._search.search(path)):
@@ -153,5 +153,5 @@ def _match_whole(part: str) -> str:
 
 
 def _cut_after(path: str, position: int) -> str:
-    """The path up to the end of the name in which this position lies."""
+    """The path up to the end of the name that contains this position."""
     return path[:position] + path[position:].partition("/")[0]

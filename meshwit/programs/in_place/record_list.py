@@ -1,4 +1,4 @@
-"""Tells a supervisor which files another process writes for its job, such as the log of a detached `each`."""
+"""Reports to a supervisor which files another process writes for its job, such as the log of a detached `each`."""
 
 from __future__ import annotations
 

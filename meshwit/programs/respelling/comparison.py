@@ -2,7 +2,7 @@
 
 Nothing shows what a program does with an argument besides opening it. It may draw the path into an image, hash it, or
 take its third folder for a label. So a worker process makes its first such run twice, in two copies, and the result
-counts only if both agree. A result that differs for any other reason, such as a date, cannot be told from that.
+counts only if both agree. A result that differs for any other reason, such as a date, looks the same.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ _BATCH_MIN: Final = 8
 """Fewer files are synced one by one, which saves opening each of them twice."""
 _WHOLE_DISK_MIN: Final = 100
 """From this many paths on, one call for their whole disk takes a fraction of the time of one for each."""
-_FOREIGN_BYTES_MAX: Final = 256 * 10**6
+_UNWRITTEN_BYTES_MAX: Final = 256 * 10**6
 """That call also waits for what other programs have written, so it is not made if more than this is unwritten."""
 _LOCAL_DISKS: Final = b"ext4", b"xfs", b"f2fs"
 """On these, it is known to be as reliable. FUSE, for one, ignores it."""
@@ -86,7 +86,7 @@ def _list_quiet_disks() -> set[int]:
         mounts = re.findall(rb"(?m)^\d+ \d+ (\d+):(\d+) .* - (\w+) ", Path("/proc/self/mountinfo").read_bytes())
     except OSError:
         return set()
-    if release < _REPORTS_ERRORS_FROM or sum(map(int, unwritten)) * 1024 > _FOREIGN_BYTES_MAX:
+    if release < _REPORTS_ERRORS_FROM or sum(map(int, unwritten)) * 1024 > _UNWRITTEN_BYTES_MAX:
         return set()
     return {os.makedev(int(major), int(minor)) for major, minor, kind in mounts if kind in _LOCAL_DISKS}
 

@@ -10,7 +10,7 @@ from typing import Final
 from meshwit.lazy import lazy_module
 
 _LOCKED_OFFSET: Final = 1 << 40
-"""A lock on Windows keeps readers from its bytes, so it lies beyond the end."""
+"""A lock on Windows keeps readers from its bytes, so it is placed beyond the end."""
 _LOCK_WAIT_S: Final = 5.0
 _PATH_BYTES_MAX: Final = 1024
 

@@ -86,7 +86,7 @@ class _Opcode(enum.IntEnum):
 class NodeAttributes(NamedTuple):
     """What `stat` shows of a node. The kernel caches it, unless it `is_watched`.
 
-    If it `is_foreign`, it has an owner and a group that the namespace does not know.
+    If it `is_unmapped`, it has an owner and a group that the namespace does not know.
     """
 
     node: int
@@ -99,7 +99,7 @@ class NodeAttributes(NamedTuple):
     modified_ns: int
     changed_ns: int
     is_watched: bool = False
-    is_foreign: bool = False
+    is_unmapped: bool = False
 
 
 class OpenedFile(NamedTuple):
@@ -282,7 +282,7 @@ class FuseConnection:
         changed_s, changed_ns = divmod(node.changed_ns, 10**9)
         times = accessed_s, modified_s, changed_s, accessed_ns, modified_ns, changed_ns
         user, group = self._owner
-        owner = (user + 1, group + 1) if node.is_foreign else self._owner
+        owner = (user + 1, group + 1) if node.is_unmapped else self._owner
         return _ATTRIBUTES.pack(node.inode, node.size, node.blocks, *times, node.mode, node.names, *owner)
 
     def _pack_entry(self, node: NodeAttributes) -> bytes:

@@ -1,4 +1,4 @@
-"""Compares what an attempt has seen with the caller's files, and tells conflicts from edits.
+"""Compares what an attempt has seen with the caller's files, and distinguishes conflicts from edits.
 
 Tasks conflict with the other tasks of their job, whose journal shows what those have changed. Any other change is an
 edit, by a person or by another program. An attempt that only read the file counts all the same, as a program does

@@ -1,4 +1,4 @@
-"""Tells the deletions of a run from those of a cleaner of old files, which must not reach the caller's folder.
+"""Distinguishes a run's deletions from those of a cleaner of old files, which must not reach the caller's folder.
 
 A copy invites such cleaners: its files have their original modification times, and access times of 1982. So copies
 avoid the folders that systems clean. But a cluster may offer no other disk, and people install cleaners of their own.

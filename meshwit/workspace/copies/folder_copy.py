@@ -94,7 +94,7 @@ class Workspace:
         self._lineage: Lineage | None = None
         self._locations, self._drive = CopyLocations(self.root, self.folder), b""
         self._has_outside = False
-        """Entries describe the surroundings of the folder, instead of its lineage."""
+        """Entries describe paths outside the folder, instead of its lineage."""
         self._linked: set[bytes] = set()
         """The outside paths that are links to their originals."""
         self._placeholders = Placeholders(self._fill, self.private)
@@ -123,7 +123,7 @@ class Workspace:
         return self._locations.further_drives
 
     def locate(self, path: bytes) -> Path:
-        """Return where a path lies in the copy. Raises ValueError if it is not valid here."""
+        """Return where a path is in the copy. Raises ValueError if it is not valid here."""
         return self._locations.join(path)
 
     @property
@@ -456,7 +456,7 @@ class Workspace:
             if wanted[path].kind is not EntryKind.ABSENT and has_parent:
                 try:
                     self._place(path, wanted[path])
-                except ValueError:  # what only lies on the way to an outside path need not be valid here
+                except ValueError:  # what is only on the way to an outside path need not be valid here
                     if not (path.startswith(b"/") and wanted[path].kind is EntryKind.OMITTED):
                         raise
                 except FileExistsError:  # a command may name a file under another spelling than the folder lists

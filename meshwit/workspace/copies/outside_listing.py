@@ -48,7 +48,7 @@ class Route:
 
 
 class OutsideListing:
-    """Lists the surroundings of one folder.
+    """Lists the paths outside one folder.
 
     Args:
         private: what must not be sent; None on the caller's device.

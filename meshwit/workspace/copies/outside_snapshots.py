@@ -50,7 +50,7 @@ class InsideSnapshot(Protocol):
 
 
 class OutsideSnapshot:
-    """One state of a folder's surroundings. Thread-safe."""
+    """One state of the paths outside a folder. Thread-safe."""
 
     def __init__(self, folder: Path, listing: OutsideListing, inside: InsideSnapshot, *, is_home: bool) -> None:
         self._folder, self._listing, self._inside, self._is_home = folder, listing, inside, is_home

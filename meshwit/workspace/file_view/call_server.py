@@ -213,7 +213,7 @@ class _CallServer:
             self.view.live.finish(has_succeeded=not (end.has_raised or end.is_abandoned), has_processes=True)
         # This precedes `finish`, which raises the flag again if the next call inherits open files.
         self._flag[0] = 0
-        # The changes of a named map may be logged for delivery, which needs lasting blobs.
+        # The changes of a named map may be logged for delivery, which needs persistent blobs.
         is_transient = self._may_group and not self._python.traces_inputs
         packer = (TransientPacker if is_transient else ContentPacker)(self._store)
         outcome = self.view.finish(packer, has_processes=True)

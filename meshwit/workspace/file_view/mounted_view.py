@@ -451,8 +451,8 @@ class MountedView:
             record.conclude()
             if left_in_memory:
                 record.fail(describe_memory_use(left_in_memory).fault)
-            if lasting := self.software and self.software.fault:
-                record.fail(lasting)
+            if persistent_fault := self.software and self.software.fault:
+                record.fail(persistent_fault)
             try:
                 changes = {} if record.observed.fault else self._collect(packer, still_written)
                 record.transient = [path for path in record.transient if record.classify(path) is PathKind.DATA]
@@ -472,7 +472,7 @@ class MountedView:
             self._names.clear()
             self._source.release_others({node.origin for node, _ in self._files.list_open()})
             self._layer.record = self._start_record(record.observed.folder)
-            if left_in_memory or lasting:  # the next task could use either without a request
+            if left_in_memory or persistent_fault:  # the next task could use either without a request
                 self.on_use()
             if has_processes:
                 self._depend_on_open_files()

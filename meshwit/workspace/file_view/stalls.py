@@ -45,7 +45,7 @@ class TaskWaits:
 
 
 class StallMeter:
-    """Tells the waits on one link that a slow link has caused from those that a busy device has."""
+    """Distinguishes the waits on one link that a slow link has caused from those that a busy device has."""
 
     def __init__(self) -> None:
         self._fastest_lookup_s = math.inf

@@ -45,7 +45,7 @@ class ProtectedPaths:
         self._above = {*map(self._identify, above)} - {None}
 
     def check(self, path: Path) -> None:
-        """Raise ValueError if a file or folder is protected, lies in a protected folder, or contains one."""
+        """Raise ValueError if a file or folder is protected, is in a protected folder, or contains one."""
         real = Path(os.path.realpath(path))
         if (
             self._identify(real) in self._above

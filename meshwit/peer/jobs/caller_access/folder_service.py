@@ -83,7 +83,7 @@ class FolderService:
         if self._listener is None:
             self._listener = socket.create_server(("127.0.0.1", 0))
             self._spawn(self._listen())
-        self._steps = {key: each for key, each in self._steps.items() if self._worker.lasting_steps.find_address(each)}
+        self._steps = {key: each for key, each in self._steps.items() if self._worker.persistent_steps.find_address(each)}
         self._steps[secret := secrets.token_bytes(_SECRET_BYTES)] = step
         return self._listener.getsockname()[1], secret
 
@@ -178,7 +178,7 @@ class FolderService:
             self._cache, self._cached_bytes = {}, 0
 
     async def _request(self, step: int, query: FolderQuery | CallQuery) -> FolderAnswer:
-        if (address := self._worker.lasting_steps.find_address(step)) is None:
+        if (address := self._worker.persistent_steps.find_address(step)) is None:
             return FolderAnswer(refusal="the job has ended")
         item = self._worker.pools.item_of(query.process) if isinstance(query, Commit | Conclude) else None
         key = address.leader, next(self._serials)

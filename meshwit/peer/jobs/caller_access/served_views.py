@@ -1,7 +1,7 @@
 """Answers the file views of the jobs that this peer leads for a caller on its own device. Shell.
 
 Only devices of the same owner are served, and only while a step of the job runs. After that, they may still read for
-as long as its Python caller runs; see `leader.lasting_callers`.
+as long as its Python caller runs; see `leader.persistent_callers`.
 """
 
 from __future__ import annotations

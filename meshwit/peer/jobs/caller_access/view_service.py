@@ -113,7 +113,7 @@ class ViewService:
             self._listener = socket.create_server(("127.0.0.1", 0))
             self._spawn(self._listen())
         for age, (secret, known) in enumerate(reversed(list(self._steps.items()))):
-            known.numbers = [number for number in known.numbers if self._worker.lasting_steps.find_address(number)]
+            known.numbers = [number for number in known.numbers if self._worker.persistent_steps.find_address(number)]
             if not known.numbers and (not known.tenant or age >= TENANTS_MAX):
                 del self._steps[secret]
         # The processes of a Python caller keep their connection from step to step, and so need the same secret.
@@ -208,7 +208,7 @@ class ViewService:
                 items = dict(enumerate(pools.list_items(process)))
                 query = msgspec.structs.replace(query, items=list(map(items.get, query.positions)))
         running = next(filter(self._worker.host.hosted, reversed(numbers)), None)
-        addresses = map(self._worker.lasting_steps.find_address, reversed(numbers) if running is None else [running])
+        addresses = map(self._worker.persistent_steps.find_address, reversed(numbers) if running is None else [running])
         if (address := next(filter(None, addresses), None)) is None or address.leader != step.leader:
             return describe_failure("outlived its job")
         answer = await self._ask(step.leader, query, address.step, item)

@@ -32,7 +32,7 @@ class LocalJobs(Protocol):
     """Jobs that this peer leads, led or stores."""
 
     @property
-    def pictures(self) -> LocalThumbnails:
+    def thumbnails(self) -> LocalThumbnails:
         """Thumbnails of the jobs' results."""
 
     def views(self, like: str = "") -> list[JobView]:

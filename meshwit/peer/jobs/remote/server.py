@@ -112,9 +112,9 @@ class RemoteJobsServer:
 
     async def _send_data(self, peer: PeerId, message: ExplainQuery) -> None:
         if message.picture is not None:
-            data = await self._local.pictures.of(*message.picture)
+            data = await self._local.thumbnails.of(*message.picture)
         else:
-            data = msgspec.msgpack.encode(await self._local.pictures.results(message.job))
+            data = msgspec.msgpack.encode(await self._local.thumbnails.results(message.job))
         self._send(peer, JobReply(message.key, data=data))
 
     def _watch(self, peer: PeerId, message: WatchJob) -> None:

@@ -60,7 +60,7 @@ class StepSettings(msgspec.Struct, frozen=True):
     weighs_costs: bool = True
     """See `SchedulerConfig`."""
     program: str = ""
-    """Tells the caller's program from others that use the same activity."""
+    """Distinguishes the caller's program from others that use the same activity."""
 
 
 def join_requirements(

@@ -37,12 +37,12 @@ def explain_code_failure(
     """Explains a code that no member accepted. Only the member that showed it can say that it is wrong."""
     rejections = (RefusalKind.WRONG_CODE, RefusalKind.UNKNOWN_CODE)
     # A peer that has stopped has lost its codes, so it matters only if there is no other.
-    doubts = [explain_unanswered(*each) for each in unanswered if each[1].kind != "refused" or not refusals]
-    doubts += [f"{format_address(address)}: {_text(each)}" for address, each in refusals if each.why not in rejections]
+    warnings = [explain_unanswered(*each) for each in unanswered if each[1].kind != "refused" or not refusals]
+    warnings += [f"{format_address(address)}: {_text(each)}" for address, each in refusals if each.why not in rejections]
     wrong = [_text(each) for _, each in refusals if each.why is RefusalKind.WRONG_CODE]
-    if doubts:
+    if warnings:
         known = wrong[0] if wrong else "the code could not be checked at every member"
-        return CodeFailure("\n".join([known, *doubts[:SHOWN_MAX]]), is_wrong=bool(wrong))
+        return CodeFailure("\n".join([known, *warnings[:SHOWN_MAX]]), is_wrong=bool(wrong))
     if wrong:
         return CodeFailure(wrong[0], is_wrong=True)
     elsewhere = "if another device shows it, run `meshwit up --peer HOST` with its address"

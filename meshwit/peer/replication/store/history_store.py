@@ -156,15 +156,15 @@ class HistoryStore:
             raise LookupError(f"there is no record of the job {job}")
         return _decoder.decode(row[0])
 
-    def add_thumbnails(self, job: str, results: bytes, pictures: Mapping[str, bytes]) -> None:
+    def add_thumbnails(self, job: str, results: bytes, thumbnails: Mapping[str, bytes]) -> None:
         """Store a recorded job's thumbnails, by file hash and as results."""
         if self._db is None:
             return
         try:
             self._db.execute("INSERT OR REPLACE INTO results VALUES (?, ?)", (job, results))
-            rows = [(job, hash, picture) for hash, picture in pictures.items()]
+            rows = [(job, hash, thumbnail) for hash, thumbnail in thumbnails.items()]
             self._db.executemany("INSERT OR REPLACE INTO pictures VALUES (?, ?, ?)", rows)
-            self._bytes += len(results) + sum(map(len, pictures.values()))
+            self._bytes += len(results) + sum(map(len, thumbnails.values()))
         except sqlite3.Error as reason:
             _log.warning("images of the job %s are not remembered: %s", job, reason)
 

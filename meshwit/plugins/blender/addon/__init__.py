@@ -95,7 +95,7 @@ class Running:
 
 
 RUNNING = Running()
-_pictures: Any = None
+_previews: Any = None
 
 
 class RENDER_OT_meshwit(bpy.types.Operator):  # type: ignore[misc] # noqa: N801 - Blender's rule
@@ -182,9 +182,9 @@ def _host_prefix() -> list[str]:
 
 def _frame_icon(path: str) -> int:
     """The icon of a finished frame."""
-    if path not in _pictures:
-        _pictures.load(path, path, "IMAGE")
-    return int(_pictures[path].icon_id)
+    if path not in _previews:
+        _previews.load(path, path, "IMAGE")
+    return int(_previews[path].icon_id)
 
 
 def _poll() -> float | None:
@@ -206,8 +206,8 @@ CLASSES = (RENDER_OT_meshwit, RENDER_OT_meshwit_cancel, RENDER_PT_meshwit)
 
 def register() -> None:
     """Called by Blender when the add-on is enabled."""
-    global _pictures
-    _pictures = bpy.utils.previews.new()
+    global _previews
+    _previews = bpy.utils.previews.new()
     for cls in CLASSES:
         bpy.utils.register_class(cls)
     bpy.types.TOPBAR_MT_render.append(_draw_menu)
@@ -218,4 +218,4 @@ def unregister() -> None:
     bpy.types.TOPBAR_MT_render.remove(_draw_menu)
     for cls in reversed(CLASSES):
         bpy.utils.unregister_class(cls)
-    bpy.utils.previews.remove(_pictures)
+    bpy.utils.previews.remove(_previews)

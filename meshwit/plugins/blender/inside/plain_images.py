@@ -21,7 +21,7 @@ from .engines import local_engine_name, why_unusable
 from .loaded_scene import clean_message, open_scene
 
 
-def picture(
+def render_image(
     blend: str,
     target: str,
     frame: int,

@@ -18,14 +18,14 @@ from .used_paths import strips_of
 _FAILED = "Blender failed to encode the video: "
 
 
-def film(blend: str, folder: str, scene: str, first: int, step: int, pictures: list[str]) -> str:
+def encode_video(blend: str, folder: str, scene: str, first: int, step: int, images: list[str]) -> str:
     """Write a scene's video to an empty folder and return its path.
 
     Args:
         scene: its name; empty for the active one.
         first: number of the first frame.
         step: frame increment.
-        pictures: the frame files in order, all in one folder.
+        images: the frame files in order, all in one folder.
 
     Raises:
         RuntimeError: Blender failed.
@@ -34,9 +34,9 @@ def film(blend: str, folder: str, scene: str, first: int, step: int, pictures: l
     forget()
     disable_style_modules()
     render = chosen.render
-    chosen.frame_start, chosen.frame_end, chosen.frame_step = first, first + (len(pictures) - 1) * step, step
-    _overlay_frames(chosen, [each for each in pictures for _ in range(step)])
-    size = bpy.data.images.load(pictures[0]).size
+    chosen.frame_start, chosen.frame_end, chosen.frame_step = first, first + (len(images) - 1) * step, step
+    _overlay_frames(chosen, [each for each in images for _ in range(step)])
+    size = bpy.data.images.load(images[0]).size
     render.resolution_x, render.resolution_y, render.resolution_percentage = size[0], size[1], 100
     render.use_sequencer, render.use_compositing, render.use_border, render.use_multiview = True, False, False, False
     render.dither_intensity = 0.0
@@ -69,7 +69,7 @@ def why_unencodable(blend: str, scene: str, percent: int) -> str:
         blank.save()
         os.mkdir(target := os.path.join(folder, "film"))
         try:
-            film(blend, target, scene, chosen.frame_start, 1, [blank.filepath_raw])
+            encode_video(blend, target, scene, chosen.frame_start, 1, [blank.filepath_raw])
         except RuntimeError as error:
             return f"{width} x {height} pixels: {str(error).removeprefix(_FAILED)}"
     return ""
@@ -95,13 +95,13 @@ def _pixel(fraction: float, side: int) -> int:
     return int(array("f", [fraction * side])[0])
 
 
-def _overlay_frames(scene: Any, pictures: list[str]) -> None:
+def _overlay_frames(scene: Any, images: list[str]) -> None:
     """Put images on top of all sequencer strips, keeping the audio."""
     editor = scene.sequence_editor_create()
     strips = editor.strips if hasattr(editor, "strips") else editor.sequences  # until 4.3
     top = max((each.channel for each in strips_of(scene)), default=0) + 1
-    strip = strips.new_image("frames", pictures[0], channel=top, frame_start=scene.frame_start)
-    for path in pictures[1:]:
+    strip = strips.new_image("frames", images[0], channel=top, frame_start=scene.frame_start)
+    for path in images[1:]:
         strip.elements.append(os.path.basename(path))
     strip.blend_type = "REPLACE"
-    setattr(strip, "duration" if hasattr(strip, "duration") else "frame_final_duration", len(pictures))
+    setattr(strip, "duration" if hasattr(strip, "duration") else "frame_final_duration", len(images))

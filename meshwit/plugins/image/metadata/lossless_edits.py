@@ -8,7 +8,7 @@ from functools import partial
 from meshwit.blob import Blob
 from meshwit.plugins.context import Context
 from meshwit.plugins.image import loss_warnings
-from meshwit.plugins.image.file_formats import MEDIA_TYPES, Picture, load_deep_image, open_image
+from meshwit.plugins.image.file_formats import MEDIA_TYPES, PillowImage, load_deep_image, open_image
 from meshwit.plugins.image.high_bit_depth import DeepImage
 from meshwit.plugins.image.metadata import jpeg_segments
 from meshwit.plugins.image.metadata.exif import for_same_pixels, preserved_info, with_dpi
@@ -22,7 +22,7 @@ def update_metadata(
     *,
     is_bare: bool = False,
     **changes: Callable[[bytes], bytes],
-) -> Blob | Picture | DeepImage:
+) -> Blob | PillowImage | DeepImage:
     """Update an image's DPI, `exif` or `xmp`. A JPEG stays a JPEG. Raises ValueError.
 
     Args:

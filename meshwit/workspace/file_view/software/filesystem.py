@@ -200,7 +200,7 @@ class SoftwareFilesystem:
             modified_ns=found.modified_ns,
             changed_ns=status.changed_ns,
             # The kernel judges by the mode. For what the caller may not read or enter, it must use the bits for others.
-            is_foreign=bool(found.mode >> 6 & (MAY_READ | MAY_ENTER) & ~self._rights(found) and not found.target),
+            is_unmapped=bool(found.mode >> 6 & (MAY_READ | MAY_ENTER) & ~self._rights(found) and not found.target),
         )
 
     def check_access(self, node: int, mask: int) -> None:

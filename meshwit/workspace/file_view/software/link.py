@@ -161,8 +161,8 @@ class SoftwareLink:
     def _take_notices(self, notices: socket.socket) -> None:
         with notices, contextlib.suppress(OSError):
             while isinstance(notice := receive(notices)[0], TaskNotice):
-                self.fault = self.fault or (notice.fault if notice.is_lasting else None)
+                self.fault = self.fault or (notice.fault if notice.is_persistent else None)
                 self.on_notice(notice)
                 send(notices, notice)
         self.fault = self.fault or MOUNT_LOST
-        self.on_notice(TaskNotice(self.fault, is_lasting=True))
+        self.on_notice(TaskNotice(self.fault, is_persistent=True))

@@ -115,11 +115,11 @@ class TaskNotice(msgspec.Struct, frozen=True, tag=5):
 
     Attributes:
         fault: None if the task has looked up a program that takes locks.
-        is_lasting: the fault holds for all later tasks too.
+        is_persistent: the fault holds for all later tasks too.
     """
 
     fault: ViewFault | None = None
-    is_lasting: bool = False
+    is_persistent: bool = False
 
 
 SoftwareMessage: TypeAlias = BeginTask | JoinMount | FinishTask | SharedFolders | SoftwareUse | TaskNotice

@@ -255,14 +255,14 @@ class SoftwareMount:
         if not isinstance(error, ViewFaultError):
             traceback.print_exception(error)
             error = SharingFaultError(f"met an error in the mount of its software ({error!r})")
-        if is_lasting := isinstance(error, SpoiledPagesError):
+        if is_persistent := isinstance(error, SpoiledPagesError):
             self.fault = error.fault
         if error.fault.kind is ViewFaultKind.CHANGED:
             self._checked_at.clear()
-        for view in self.views.values() if is_lasting else self._list_concerned():
+        for view in self.views.values() if is_persistent else self._list_concerned():
             if error.fault.is_of_sharing:  # its repeat may change what the job's next run needs
                 self._changing_jobs.add(view.task.job)
-            view.notify(TaskNotice(error.fault, is_lasting))
+            view.notify(TaskNotice(error.fault, is_persistent))
 
 
 class _RequestScope:

@@ -1,7 +1,7 @@
 """Remembers the steps whose processes go on loading after their end, since their Python caller is still running.
 
 Those processes may need further files, for which this device asks in the name of the caller's latest step. The leader's
-side is `leader.lasting_callers`.
+side is `leader.persistent_callers`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class _Caller(NamedTuple):
     has_view: bool
 
 
-class LastingSteps:
+class PersistentSteps:
     """Follows the steps of one worker service, by their numbers in the pool."""
 
     def __init__(self, host: TaskHost, pools: PoolSet) -> None:

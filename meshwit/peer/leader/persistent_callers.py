@@ -1,8 +1,8 @@
 """Remembers the ended steps of Python callers that are still running. Shell.
 
 A program makes many streams, which may all be shorter than another device needs to import its modules. So that device
-goes on importing between them, and may read the caller's files in the name of an ended step. It is told when that ends.
-The worker's side is `worker.lasting_steps`.
+goes on importing between them, and may read the caller's files in the name of an ended step. It is notified of the end.
+The worker's side is `worker.persistent_steps`.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def _is_running(process: psutil.Process) -> bool:
         return False
 
 
-class LastingCallers:
+class PersistentCallers:
     """Create it on the running loop.
 
     Args:
