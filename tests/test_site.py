@@ -8,7 +8,7 @@ import pytest
 import meshwit
 from docs.site.command_pages import describe_commands
 from docs.site.python_pages import describe_modules
-from docs.site.sources import relocate_links
+from docs.site.sources import format_first_page, relocate_links
 from meshwit.cli.app import COMMANDS, load
 
 
@@ -28,6 +28,11 @@ def test_links_follow_their_targets(page, written, built):
 @pytest.mark.parametrize("written", ["[a](#b)", "[a](https://example.org/b)", "`f[0](x)`", "```python\nf[0](x)\n```"])
 def test_anchors_addresses_and_code_stay(written):
     assert relocate_links("README.md", written) == written
+
+
+def test_first_page_leaves_its_lists_to_the_sidebar():
+    page = format_first_page("# Manual\n\nWelcome.\n\n## Guides\n\n- [Join](guides/join.md): with a code\n")
+    assert page == "# Manual\n\nWelcome.\n\n```{toctree}\n:hidden:\n:caption: Guides\n\nJoin <guides/join.md>\n```\n"
 
 
 def list_options(command):

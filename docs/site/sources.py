@@ -24,7 +24,7 @@ def collect_sources() -> dict[str, str]:
         name = page.relative_to(ROOT).as_posix()
         sources[locate(name)] = relocate_links(name, page.read_text(encoding="utf-8"))
     sources |= _show_sources(ROOT / "LICENSE") | _show_sources(ROOT / "examples")
-    sources["index.md"] += format_navigation(sources["index.md"])
+    sources["index.md"] = format_first_page(sources["index.md"])
     for parent, pages in {"command-line": describe_commands(), "python-api": describe_modules()}.items():
         sources |= {f"reference/{parent}/{name}": content for name, content in pages.items()}
         sources[f"reference/{parent}.md"] += _format_toctree((f"{parent}/{name}" for name in pages), ":maxdepth: 1")
@@ -49,6 +49,11 @@ def relocate_links(name: str, markdown: str) -> str:
         return f"]({path}{match['anchor'] or ''})"
 
     return LINK_OR_CODE.sub(relocate, markdown)
+
+
+def format_first_page(index: str) -> str:
+    """Return the introduction of the index, and the sidebar that takes the place of its lists of pages."""
+    return index.partition("\n## ")[0] + format_navigation(index)
 
 
 def format_navigation(index: str) -> str:
