@@ -42,8 +42,8 @@ its own rules. You can declare further tool state with `MESHWIT_TOOL_STATE`, and
 ## Variables
 
 A run in a file view gets your [environment variables](programs.md#environment), and the [run cache](run-cache.md)
-compares them. Without a view, they are [adapted to the device](systems.md#variables-on-other-devices). The following ones
-are treated specially.
+compares them. Without a view, they are [adapted to the device](systems.md#variables-on-other-devices). The following
+ones are treated specially.
 """,
     known_tools.INSTALLED_TOOLS: """\
 ## Tools

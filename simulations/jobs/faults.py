@@ -73,7 +73,7 @@ class Faults:
             self.mesh.simulation.at(self._rng.uniform(self.mesh.simulation.now, until), self._come, kind)
 
     def prepare(self) -> None:
-        """Set persistent faults before the start: wrong speeds, missing controllers, devices that refuse to stand by."""
+        """Set persistent faults before the start: wrong speeds, missing controllers, refusals to stand by."""
         rng = self._rng
         for device in self.mesh.devices:
             if rng.random() < 0.15:

@@ -84,7 +84,9 @@ class JobThumbnails:
         thumbnails: dict[str, bytes] = {}
         kept: dict[str, ResultView] = {}
         for view, file in chosen:
-            thumbnail = thumbnails.get(file.hash) or await self.of(file.hash, file.size) or await ask(file.hash, file.size)
+            thumbnail = (
+                thumbnails.get(file.hash) or await self.of(file.hash, file.size) or await ask(file.hash, file.size)
+            )
             if thumbnail:
                 thumbnails[file.hash] = thumbnail
                 before = kept.get(view.name) or msgspec.structs.replace(view, files=[])

@@ -53,8 +53,8 @@ from meshwit.peer.protocol.tasks import (
 from meshwit.peer.worker import effects as do
 from meshwit.peer.worker.file_view_fallback import StepViews
 from meshwit.peer.worker.hosted_step import HostedStep
-from meshwit.peer.worker.persistent_steps import PersistentSteps
 from meshwit.peer.worker.output_streaming import EarlyOutputs
+from meshwit.peer.worker.persistent_steps import PersistentSteps
 from meshwit.peer.worker.step_admission import LeaderStanding, StepAdmission, StepRefusedError, TaskSetup
 from meshwit.peer.worker.step_environments import StepEnvironments
 from meshwit.peer.worker.step_templates import StepTemplates

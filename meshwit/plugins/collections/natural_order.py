@@ -25,7 +25,9 @@ def natural_key(text: str) -> Key:
     if _WHOLE.fullmatch(text):
         return _by_value(text)
     # Before digits a 0 is added, so that they have their usual place among other characters: `a.txt`, `a2.txt`.
-    return [(f"{letters}0" if digits else letters, int(digits or 0), digits) for letters, digits in _PARTS.findall(text)]
+    return [
+        (f"{letters}0" if digits else letters, int(digits or 0), digits) for letters, digits in _PARTS.findall(text)
+    ]
 
 
 def key_for(texts: Iterable[str]) -> Callable[[str], Key]:

@@ -83,7 +83,9 @@ class FolderService:
         if self._listener is None:
             self._listener = socket.create_server(("127.0.0.1", 0))
             self._spawn(self._listen())
-        self._steps = {key: each for key, each in self._steps.items() if self._worker.persistent_steps.find_address(each)}
+        self._steps = {
+            key: each for key, each in self._steps.items() if self._worker.persistent_steps.find_address(each)
+        }
         self._steps[secret := secrets.token_bytes(_SECRET_BYTES)] = step
         return self._listener.getsockname()[1], secret
 

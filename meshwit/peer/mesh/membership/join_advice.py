@@ -38,7 +38,9 @@ def explain_code_failure(
     rejections = (RefusalKind.WRONG_CODE, RefusalKind.UNKNOWN_CODE)
     # A peer that has stopped has lost its codes, so it matters only if there is no other.
     warnings = [explain_unanswered(*each) for each in unanswered if each[1].kind != "refused" or not refusals]
-    warnings += [f"{format_address(address)}: {_text(each)}" for address, each in refusals if each.why not in rejections]
+    warnings += [
+        f"{format_address(address)}: {_text(each)}" for address, each in refusals if each.why not in rejections
+    ]
     wrong = [_text(each) for _, each in refusals if each.why is RefusalKind.WRONG_CODE]
     if warnings:
         known = wrong[0] if wrong else "the code could not be checked at every member"
