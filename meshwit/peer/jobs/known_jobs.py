@@ -55,7 +55,7 @@ class KnownJobs:
 
     Args:
         name_of: returns a peer's display name.
-        pictures: result thumbnails.
+        thumbnails: result thumbnails.
     """
 
     def __init__(
@@ -65,11 +65,11 @@ class KnownJobs:
         leader_service: LeaderService,
         replicated: ReplicatedJobs | None,
         name_of: Callable[[PeerId], str],
-        pictures: JobThumbnails,
+        thumbnails: JobThumbnails,
         policy: JobPolicy,
     ) -> None:
         self._policy = policy
-        self.pictures = pictures
+        self.thumbnails = thumbnails
         self._me = me
         self._name = name
         self._leader_service = leader_service
@@ -441,4 +441,5 @@ def _rank(view: JobView) -> tuple[int, bool, int]:
     else:
         state = 0 if view.state == INTERRUPTED else 1 if view.state == HELD else 2
     # For a held job the view with the question is better, for a running one the leader's, which has numbers.
-    return state, bool(view.held_question), view.done + bool(view.peers) + view.has_tasks + bool(view.protection)
+    details = sum(1 for detail in (view.peers, view.has_tasks, view.protection) if detail)
+    return state, bool(view.held_question), view.done + details

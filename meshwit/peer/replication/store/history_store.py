@@ -115,7 +115,8 @@ class HistoryStore:
             row = (spec.id, end.ended_at, spec.name.casefold(), _encode(listed), _encode(past))
             is_new = self._db.execute("SELECT 1 FROM jobs WHERE id = ?", (spec.id,)).fetchone() is None
             self._db.execute("INSERT OR REPLACE INTO jobs VALUES (?, ?, ?, ?, ?)", row)
-            self.total += is_new
+            if is_new:
+                self.total += 1
             with self._lock:
                 self._listed.pop(spec.id, None)
                 self._listed[spec.id] = listed
@@ -155,15 +156,15 @@ class HistoryStore:
             raise LookupError(f"there is no record of the job {job}")
         return _decoder.decode(row[0])
 
-    def add_thumbnails(self, job: str, results: bytes, pictures: Mapping[str, bytes]) -> None:
+    def add_thumbnails(self, job: str, results: bytes, thumbnails: Mapping[str, bytes]) -> None:
         """Store a recorded job's thumbnails, by file hash and as results."""
         if self._db is None:
             return
         try:
             self._db.execute("INSERT OR REPLACE INTO results VALUES (?, ?)", (job, results))
-            rows = [(job, hash, picture) for hash, picture in pictures.items()]
+            rows = [(job, hash, thumbnail) for hash, thumbnail in thumbnails.items()]
             self._db.executemany("INSERT OR REPLACE INTO pictures VALUES (?, ?, ?)", rows)
-            self._bytes += len(results) + sum(map(len, pictures.values()))
+            self._bytes += len(results) + sum(map(len, thumbnails.values()))
         except sqlite3.Error as reason:
             _log.warning("images of the job %s are not remembered: %s", job, reason)
 
