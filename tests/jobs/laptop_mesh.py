@@ -9,6 +9,7 @@ import time
 import psutil
 
 from meshwit.client.connection.control_client import ControlClient
+from meshwit.environments.package_order import LIMIT_VARIABLE
 from meshwit.peer.control import runtime_file
 from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.programs.hosts import Shell
@@ -31,7 +32,9 @@ class LaptopMesh:
         for job in self.laptop.get("jobs"):
             if job["state"] not in ENDED:
                 self.laptop.run("cancel", job["id"])
-        return self._make_shell(f"case{next(self._numbers)}")
+        shell = self._make_shell(f"case{next(self._numbers)}")
+        shell.variables.setdefault(LIMIT_VARIABLE, "100MB")  # the environment of the tests would use up the default
+        return shell
 
     def shell_on_box(self):
         return Shell(self.box.user_home, self.box)

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import pytest
 
+from meshwit.environments.package_order import LIMIT_VARIABLE
 from tests.accounts import PATH
 from tests.environments.packages import copied_python, install
 from tests.file_view.user_hosts import desk_of
@@ -149,7 +150,7 @@ def desk():
 def mesh(desk):
     def make_shell(name):
         shell = desk.shell(name)
-        shell.variables |= {"PATH": f"{desk.home}/env/bin:{desk.home}/bin:{PATH}"}
+        shell.variables |= {"PATH": f"{desk.home}/env/bin:{desk.home}/bin:/usr/bin:{PATH}", LIMIT_VARIABLE: ""}
         return shell
 
     return LaptopMesh(desk.devices, make_shell)

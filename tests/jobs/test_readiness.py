@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import os
 import shutil
 import sys
@@ -16,6 +17,7 @@ from meshwit.model.delivery import DeliveryTerms, NamedProgram, ScriptDetails
 from meshwit.peer.delivery.named_programs import find_software
 from meshwit.peer.delivery.readiness import Obstacle, SentSoftware, find_obstacle, is_long
 from meshwit.peer.delivery.script_inputs import ScriptInputs, list_requirements
+from meshwit.pycall.interpreters.started_commands import find_commands
 from meshwit.workspace.ahead.manifest import FolderManifest
 from meshwit.workspace.ahead.outside_inputs import find_outside_inputs
 from tests.accounts import PATH
@@ -91,6 +93,23 @@ def test_after_a_run_the_promise_says_what_is_not_covered(traced, packaged, left
     assert find_obstacle(terms, sent, {b"perl"}, has_views=True) == Obstacle(caveat=caveat)
 
 
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        ("import os; os.system(f'rev {x}'); open(x, 'w'); print('time is up')", {"rev {}", "rev "}),
+        (
+            "from subprocess import run as go\nline = [TOOL]; line += ['-v']; TOOL = 'xz'; go(line)",
+            {"xz", "-v"},
+        ),
+        ("import subprocess as s\ndef sh(line, title): s.call(line, cwd='w')\nsh('tac a', 'file')", {"tac a"}),
+        ("import os\ndef choose(): return 'gzip'\nfor tool in ('xz', choose()): os.popen(tool)", {"xz", "gzip"}),
+        ("def run(x): pass\nrun('sort')", set()),
+    ],
+)
+def test_only_the_strings_that_reach_a_start_are_commands(source, expected):
+    assert find_commands(ast.parse(source)) == expected
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="uses the programs of Linux")
 @pytest.mark.parametrize("command", ["python main.py a", "nice python -u -W error main.py", "./main.py", "./wrap.sh"])
 def test_a_python_script_names_its_modules_programs_and_paths(tmp_path, command):
@@ -118,6 +137,7 @@ def test_a_python_script_names_its_modules_programs_and_paths(tmp_path, command)
         ("grade lua > report", {"grade": True}),
         ("nice grade | ~/bin/grade", {"grade": True, "~/bin/grade": True}),
         ("sh -c 'grade a'", {"grade": True}),
+        ("python -Ic pass; sh -c 'grade a'; python -u -c 'lua = 1'", {"grade": True, "python": False}),
         ("wrap", {"wrap": True, "grade": True}),
         ("report a", {"report": True, "lua": False}),
     ],
@@ -125,7 +145,7 @@ def test_a_python_script_names_its_modules_programs_and_paths(tmp_path, command)
 def test_programs_are_found_behind_wrappers_and_scripts(tmp_path, command, expected):
     (tmp_path / "share/lua").mkdir(parents=True)
     (folder := tmp_path / "bin").mkdir()
-    for name in ("grade", "lua", "wrap", "report"):
+    for name in ("grade", "lua", "python", "wrap", "report"):
         shutil.copy("/bin/true", folder / name)
     (folder / "wrap").write_text('#!/bin/sh\n# not lua\ngrade "$1"\n')
     (folder / "report").write_text("#!/usr/bin/env lua\ngrade()\n")

@@ -5,11 +5,13 @@ from __future__ import annotations
 import contextlib
 import glob
 import os
+from collections.abc import Iterable
 from pathlib import Path
 
 import msgspec
 
 from meshwit.lazy import lazy_module
+from meshwit.model.delivery import NamedProgram
 from meshwit.peer.delivery.map_readiness import FirstCalls
 from meshwit.workspace.ahead.folder_setup import FolderSetup
 from meshwit.workspace.ahead.manifest import FolderManifest
@@ -26,11 +28,12 @@ def locate_reports(setup: FolderSetup) -> Path:
 
 
 class ReportReader:
-    """Follows the reports of one term. It blocks."""
+    """Follows the reports of one term. It blocks. The `programs` are sent, and so count as named."""
 
-    def __init__(self, setup: FolderSetup, manifest: FolderManifest) -> None:
+    def __init__(self, setup: FolderSetup, manifest: FolderManifest, programs: Iterable[NamedProgram]) -> None:
         self._file, self._folder = locate_reports(setup), manifest.folder
-        self._named = set(manifest.named)
+        files = (os.path.realpath(program.file).removeprefix(manifest.folder + b"/") for program in programs)
+        self._named = {*manifest.named, *map(glob.escape, files)}
         self._listed = {path for path, entry in manifest.entries.items() if entry.kind is not EntryKind.OMITTED}
         self._omitted = manifest.entries.keys() - self._listed
         self._exported = _exports.ExportedFiles(manifest.folder, setup.variables, ()) if setup.trace else None

@@ -92,12 +92,15 @@ class _ProgramSearch:
             return
         self._scanned.add((code, script))
         words = ShellScanner(self._variables).feed(code).words()
+        is_for_python = False
         for before, word in zip([Word(), *words], words, strict=False):
-            if before.text == "-c" and " " in word.text:
+            is_for_python &= not word.is_program
+            if before.text == "-c" and " " in word.text and not is_for_python:
                 self.scan(word.text)
             elif word.is_program or not (word.after or word.text in self._inputs):
                 with contextlib.suppress(OSError, ValueError):
                     self._add(word.text, is_called=word.is_program)
+                is_for_python |= (program := self.found.get(word.text)) is not None and is_python(program)
         for call in split_calls(words):
             self._note_python([*call, script] if script else call)
 
@@ -124,7 +127,7 @@ class _ProgramSearch:
         self.patterns.update(glob.escape(named.path) for named in sources if named)
         self.patterns.update(list_source_patterns(python.strings, self._classifier))
         for string in python.commands:
-            # Most strings are messages or single arguments, so one counts only if it begins with a program.
+            # The others are single arguments, or the ends of commands.
             if (words := string.strip(" |;&").split()) and self._is_program(words[0]):
                 self.scan(string)
                 self.patterns.update(list_command_patterns(string, self._classifier))

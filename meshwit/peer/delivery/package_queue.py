@@ -110,11 +110,10 @@ class PackageQueue:
     def _add(self, files: PackageFiles, need: Need) -> None:
         if known := self._known.get(files):
             known.need = min(known.need, need)
-        elif files.files:
-            package = self._known[files] = QueuedPackage(files, need, measure_files(files.files))
+        elif new := tuple(file for file in files.files if file not in self._owners):  # dpkg and conda list Python's too
+            package = self._known[files] = QueuedPackage(files._replace(files=new), need, measure_files(new))
             self._waiting.append(package)
-            for file in files.files:
-                self._owners.setdefault(file, package)
+            self._owners |= dict.fromkeys(new, package)
 
 
 def measure_files(files: Iterable[bytes]) -> int:

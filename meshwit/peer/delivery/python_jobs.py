@@ -133,11 +133,12 @@ class PythonJobs:
         if running.folder_setup is None or spec.delivery is None or spec.delivery.manifest is None:
             return FirstCalls()
         if running not in self._readers:
+            programs = [program for program in spec.delivery.programs or () if program.file]
             try:
                 manifest = await asyncio.to_thread(
                     load_manifest, StoredContent(*spec.delivery.manifest), self._engine.blobs
                 )
-                self._readers[running] = await asyncio.to_thread(ReportReader, running.folder_setup, manifest)
+                self._readers[running] = await asyncio.to_thread(ReportReader, running.folder_setup, manifest, programs)
             except (OSError, ValueError):
                 return FirstCalls()
         first = await asyncio.to_thread(self._readers[running].read)

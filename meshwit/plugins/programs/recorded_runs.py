@@ -119,7 +119,8 @@ class RecordedRuns(StepRuns):
         prepared = super()._prepare_run(number, course._replace(has_company=not is_alone), audience)
         request = unpack(prepared.packed, RunRequest)
         given = {Audience.HOME: setup.variables, Audience.OWNER: setup.shared_variables}.get(audience, {})
-        self._traced += audience is Audience.HOME
+        if audience is Audience.HOME:
+            self._traced += 1
         is_traced = audience is Audience.HOME and self._traced <= TRACED_RUNS
         if setup.trace and request.view and audience is Audience.OWNER and not self._expects_trace():
             # This device may stay busy with another job. The cache decides for itself whether its runs are traced.

@@ -39,6 +39,7 @@ def _list_data() -> list[str]:
 def _describe(root: str, scripts: list[tuple[str, str | None]]) -> dict[str, object]:
     loaded = [getattr(module, "__file__", None) for name, module in list(sys.modules.items()) if name != "__main__"]
     _load(root, "meshwit.pycall.own_code")
+    _load(root, "meshwit.pycall.interpreters.started_commands")
     reader = _load(root, "meshwit.pycall.interpreters.script_imports")
     found = []
     for path, source in scripts:
@@ -46,7 +47,7 @@ def _describe(root: str, scripts: list[tuple[str, str | None]]) -> dict[str, obj
             found.append(reader.ScriptImports(Path(path), source))
     return {
         "implementation": sys.implementation.name,
-        "version": "{}.{}{}".format(*sys.version_info[:2], "t" * bool(sysconfig.get_config_var("Py_GIL_DISABLED"))),
+        "version": "{}.{}{}".format(*sys.version_info[:2], "t" if sysconfig.get_config_var("Py_GIL_DISABLED") else ""),
         "executable": sys.executable,
         "prefix": sys.prefix,
         "is_virtual": sys.prefix != sys.base_prefix,

@@ -1,25 +1,22 @@
 """Follows the imports of a script through the caller's own modules, without running any of them.
 
-The interpreter of a command runs this too, which may be Python 3.9 without meshwit. So it may import only `own_code`.
+The interpreter of a command runs this too, which may be Python 3.9 without meshwit. So it may import only the modules
+that `probe` loads.
 """
 
 from __future__ import annotations
 
 import ast
 import importlib.util
-import re
 import sys
 from collections.abc import Iterator
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 
+from meshwit.pycall.interpreters.started_commands import find_commands, read_string
 from meshwit.pycall.own_code import is_own_file
 
 _STANDARD = frozenset(getattr(sys, "stdlib_module_names", ()))
-_STARTERS = re.compile(
-    r"subprocess|os\.(system|popen|exec[lv]p?e?|spawn[lv]p?e?|posix_spawnp?)|asyncio\.create_subprocess_\w+"
-)
-"""The names by which the standard library starts a program."""
 
 
 class ScriptImports:
@@ -34,7 +31,7 @@ class ScriptImports:
         own: the file or folder of each of the caller's top-level modules that is not beside the script.
         files: the sources that were read.
         strings: their string constants, except docstrings. An f-string also counts whole, with `{}` for its fields.
-        commands: those in the sources that can start a program.
+        commands: those of the strings that they may start.
     """
 
     def __init__(self, script: Path, source: str | None = None) -> None:
@@ -58,23 +55,13 @@ class ScriptImports:
         self.packages += self.missing
 
     def _read(self, tree: ast.AST, package: str) -> None:
-        strings, names = set(), set()
+        self.commands |= find_commands(tree)
         for node in _executed_nodes(tree):
-            if isinstance(node, ast.Constant) and isinstance(node.value, str):
-                strings.add(node.value)
-            elif isinstance(node, ast.JoinedStr):
-                strings.add(
-                    "".join(str(part.value) if isinstance(part, ast.Constant) else "{}" for part in node.values)
-                )
-            elif isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name):
-                names.add(f"{node.value.id}.{node.attr}")
+            if (string := read_string(node)) is not None:
+                self.strings.add(string)
             for name in _imported_by(node, package):
-                names.add(name)
                 if name.partition(".")[0] not in (*_STANDARD, "__main__"):
                     self._find(name)
-        self.strings |= strings
-        if any(map(_STARTERS.fullmatch, names)):
-            self.commands |= strings
 
     def _find(self, name: str) -> ModuleSpec | None:
         if name not in self._specs:

@@ -24,6 +24,9 @@ _READ_AT_START: Final = (
     "/usr/lib/*/gconv/gconv-modules.cache",
     "/usr/lib/ssl/openssl.cnf",
 )
+_SEARCHED_BY_MANY: Final = ("/usr/local/etc", "/usr/local/lib", "/usr/local/share", "/usr/share")
+_SEARCHED_IN_HOME: Final = (".cache", ".config", ".local/lib", ".local/share")
+"""Programs look for their plugins and settings in these folders, whose names mostly prove that there are none."""
 _NAME_SERVICES: Final = (
     "/var/run/nscd",
     "/var/lib/sss",
@@ -74,6 +77,8 @@ def follow_paths(paths: Iterable[bytes]) -> Iterator[bytes]:
 
 def _list_settings(variables: Mapping[str, str]) -> Iterator[str]:
     yield from (variables.get(name, "") for name in ("BASH_ENV", "HOME", "OLDPWD", "PWD", "TMPDIR"))
+    yield from _SEARCHED_BY_MANY
+    yield from (os.path.join(variables.get("HOME", ""), name) for name in _SEARCHED_IN_HOME)
     if zone := variables.get("TZ", "").removeprefix(":"):
         yield os.path.join("/usr/share/zoneinfo", zone)
     locales = ":".join(value for name, value in variables.items() if name.startswith(("LANG", "LC_")))
