@@ -9,13 +9,12 @@ from __future__ import annotations
 import contextlib
 import glob
 import os
-import re
 import shutil
 import sys
 from collections import defaultdict
 from collections.abc import Container, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from meshwit.model.delivery import NamedProgram
 from meshwit.named_paths.classifier import PathClassifier
@@ -27,10 +26,8 @@ from meshwit.pycall.interpreters.command_lines import INTERPRETER, PythonScript,
 from meshwit.pycall.interpreters.probing import ProbedPython, probe_python
 from meshwit.system.known_entries import name_tool
 from meshwit.system.known_tools import COMPILERS, PYTHONS, SHELLS, STANDARD_TOOLS
+from meshwit.workspace.ahead.program_files import list_resource_folders
 from meshwit.workspace.ahead.stand_in import is_system_path
-
-_RESOURCE_FOLDERS: Final = ("lib", "lib64", "libexec", "share")
-"""Beside `bin`, these hold a folder for each program that has modules or data."""
 
 
 class NamedSoftware(NamedTuple):
@@ -186,5 +183,4 @@ def _is_standalone(file: str) -> bool:
         return False
     if real.parent != Path(file).parent.resolve():  # a link into an installation, as for Java or Blender
         return False
-    pattern = glob.escape(re.sub(r"[-.\d]+$", "", real.name)) + "*"
-    return not any(path.is_dir() for kind in _RESOURCE_FOLDERS for path in (real.parent.parent / kind).glob(pattern))
+    return not list_resource_folders([os.fsencode(real)])

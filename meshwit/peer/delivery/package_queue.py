@@ -1,6 +1,7 @@
 """Finds the packages that a job takes along, and hands them out in the order of their need. Adapter.
 
-These are all packages of each Python that it runs, and the packages of dpkg or conda from which it uses a file.
+These are all packages of each Python that it runs, the packages of dpkg or conda from which it uses a file, and
+the folders in which its other programs have their modules.
 """
 
 from __future__ import annotations
@@ -13,11 +14,12 @@ from dataclasses import dataclass
 
 from meshwit.environments.caller import package_folders
 from meshwit.environments.inventory import inventory_of
-from meshwit.environments.package_files import PackageFiles, list_library, list_recorded, walk_files
+from meshwit.environments.package_files import PackageFiles, collect_files, list_library, list_recorded, walk_files
 from meshwit.environments.package_order import Need, rank_packages
 from meshwit.environments.system_packages import find_owners
 from meshwit.pycall.interpreters.probing import ProbedPython
-from meshwit.workspace.paths import is_code, parents
+from meshwit.workspace.ahead.program_files import list_resource_folders
+from meshwit.workspace.paths import display_path, is_code, parents
 
 
 @dataclass(slots=True, eq=False)
@@ -91,6 +93,17 @@ class PackageQueue:
             self._add(package, Need.USED)
         for file in new & self._owners.keys():
             self._owners[file].need = Need.USED
+
+    def add_resources(self, program: bytes) -> list[bytes]:
+        """Add the folders with the modules of a program, where its add-ons are too. Returns all folders in them."""
+        # `Rscript` has its modules in folders that are named after `R`, which is in the same package.
+        owned = owner.files.files if (owner := self._owners.get(program)) else ()
+        beside = (file for file in owned if os.path.dirname(file) == os.path.dirname(program))
+        # In `~/.local/share`, a program keeps the data of its user.
+        tops = [top for top in list_resource_folders({program, *beside}) if b"/.local/share/" not in top]
+        for top in tops:
+            self._add(collect_files(display_path(top), walk_files(top)), Need.OPTIONAL)
+        return [folder for top in tops for folder, _, _ in os.walk(top)]
 
     def find_owner(self, file: bytes) -> QueuedPackage | None:
         """Return the package with a file, among those that are known."""

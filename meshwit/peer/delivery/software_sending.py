@@ -130,7 +130,8 @@ class SoftwareSending:
                 named += started
         if self._takes_packages:
             others = (program for program in programs if not (program.is_standalone or is_python(program)))
-            self._queue.note_used(named, {os.path.realpath(program.file) for program in others})
+            self._queue.note_used(named, files := {os.path.realpath(program.file) for program in others})
+            named += [folder for file in sorted(files) for folder in self._queue.add_resources(file)]
         return [*named, *self._survey.list_outside_inputs()]
 
     @property

@@ -122,11 +122,10 @@ class RecordedRuns(StepRuns):
         if audience is Audience.HOME:
             self._traced += 1
         is_traced = audience is Audience.HOME and self._traced <= TRACED_RUNS
-        if setup.trace and request.view and audience is Audience.OWNER and not self._expects_trace():
-            # This device may stay busy with another job. The cache decides for itself whether its runs are traced.
+        if request.view and audience is Audience.OWNER and self._lacks_trace():
             self._traced_elsewhere = number
-            view = replace(request.view, shares_software=False)
-            request = request if prepared.wants_cache else replace(request, view=view, traces_inputs=True)
+            if not prepared.wants_cache:  # the cache asks for a trace itself wherever it can use one
+                request = replace(request, view=replace(request.view, shares_software=False), traces_inputs=True)
         request = replace(
             request,
             umask=request.umask if setup.umask is None else setup.umask,
@@ -136,12 +135,11 @@ class RecordedRuns(StepRuns):
         )
         return prepared._replace(packed=(msgspec.msgpack.encode(request), prepared.packed[1]))
 
-    def _expects_trace(self) -> bool:
-        """Whether a traced run has ended, or is under way."""
-        return self._has_trace or any(
-            prepared.audience is Audience.HOME or number == self._traced_elsewhere
-            for (number, _), prepared in self._attempts.items()
-        )
+    def _lacks_trace(self) -> bool:
+        """Whether no run is being traced. One that this device was given may wait for a slot until the job ends."""
+        if self._setup.trace is None or self._has_trace or self._setup.trace.exists():
+            return False
+        return all(number != self._traced_elsewhere for number, _ in self._attempts)
 
     def _extend_trace(self, prepared: PreparedRun, reply: RunReply) -> None:
         """Note that a traced run has ended. One on another device brings its entries along."""

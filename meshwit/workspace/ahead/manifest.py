@@ -189,9 +189,10 @@ class ManifestSurvey:
             entries[path] = read_entry(self._file(path), status, packer) if is_complete else describe_omitted(status)
         chosen, total, other = [], 0, 0
         for is_other, size, path, status in sorted(files):
-            if total + size <= self._room and other + size * is_other <= OTHER_BYTES_MAX:
+            other_size = size if is_other else 0
+            if total + size <= self._room and other + other_size <= OTHER_BYTES_MAX:
                 chosen.append((path, status, is_other))
-                total, other = total + size, other + size * is_other
+                total, other = total + size, other + other_size
             elif not is_other:
                 self.left_out[path] = size
         done, results = 0, FileStore()
@@ -267,7 +268,7 @@ class ManifestSurvey:
     def _may_send(self, path: bytes, status: os.stat_result) -> bool:
         """Hidden files may hold secrets, and only a view can use a virtual environment."""
         is_folder = stat.S_ISDIR(status.st_mode)
-        if self._is_ignored(os.fsdecode(path) + "/" * is_folder):
+        if self._is_ignored(os.fsdecode(path) + ("/" if is_folder else "")):
             return False
         if is_folder and (self._file(path) in self._private or os.path.exists(self._file(path) / "pyvenv.cfg")):
             return False

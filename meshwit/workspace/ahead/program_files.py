@@ -46,6 +46,8 @@ _READ_FOR_LANGUAGE: Final = (
     "/usr/share/locale*/{}_*/**",
     "/usr/share/locale*",
 )
+_RESOURCE_FOLDERS: Final = (b"lib", b"lib64", b"lib/*-linux-*", b"libexec", b"share")
+"""Beside `bin`, these hold a folder for each program that has modules or data."""
 _LINKS_MAX: Final = 40
 """The kernel follows no more links than this."""
 
@@ -68,6 +70,19 @@ def list_libraries(files: Iterable[bytes], variables: Mapping[str, str]) -> Iter
             folders |= dict.fromkeys(list_search_folders(part, library_path))
     variants = (glob.glob(glob.escape(folder) + b"/glibc-hwcaps/**", recursive=True) for folder in folders)
     return follow_paths((*paths, *folders, *itertools.chain.from_iterable(variants)))
+
+
+def list_resource_folders(programs: Iterable[bytes]) -> list[bytes]:
+    """Return the folders in which programs may have modules or data, such as `/usr/share/perl5` for `/usr/bin/perl`."""
+    found = set[bytes]()
+    for folder, name in map(os.path.split, programs):
+        prefix, stem = os.path.dirname(folder), re.sub(rb"[-.\d]+$", b"", name)
+        # What the owner adds to a program of the system is installed in `/usr/local`.
+        for top in (prefix, b"/usr/local") if prefix == b"/usr" else (prefix,):
+            for kind in _RESOURCE_FOLDERS:
+                matches = glob.glob(os.path.join(glob.escape(top), kind, glob.escape(stem) + b"*", b""))
+                found.update(each for each in matches if re.search(rb"/%s[-.\d]*/\Z" % re.escape(stem), each))
+    return sorted(map(os.path.realpath, found))
 
 
 def follow_paths(paths: Iterable[bytes]) -> Iterator[bytes]:

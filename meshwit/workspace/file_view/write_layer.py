@@ -416,6 +416,10 @@ class WriteLayer:
                 now = self.source.status(path)
             except OSError:
                 now = FileStatus(0)
+            except ViewFaultError as error:
+                if error.fault.kind is not ViewFaultKind.PRIVATE:
+                    raise
+                now = FileStatus(0)  # only an earlier job has sent it ahead, and this one may never use it
             # The version of a folder leaves out its time, which is what shows that its listing has changed.
             if (now and (now.version, now.modified_ns)) != (status and (status.version, status.modified_ns)):
                 del self.software_paths[path]
