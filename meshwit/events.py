@@ -226,6 +226,13 @@ class ProtectionChanged(Event, frozen=True, tag="protection"):
     """A long job can now end without its submitter's device, or cannot. `text` says which, and why."""
 
     text: str
+    is_protected: bool | None = None
+    """None from peers up to version 0.1.3."""
+
+    @property
+    def outlasts_submitter(self) -> bool:
+        """Whether the job can end without that device."""
+        return self.text.startswith(PROTECTED) if self.is_protected is None else self.is_protected
 
 
 class Lane(msgspec.Struct, frozen=True):

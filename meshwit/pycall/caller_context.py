@@ -139,7 +139,7 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     is_ahead: bool = False
     """Its stream will have no calls. It only lets templates load, before those of an executor that has just opened."""
     process: int = 0
-    """Its process id, if its peer serves its files between its streams; see `peer.leader.lasting_callers`."""
+    """Its process id, if its peer serves its files between its streams; see `peer.leader.persistent_callers`."""
     shown_folder: str = ""
     """Its `folder`, which calls on its owner's devices are shown instead of their copy. An older peer drops this."""
     home: str = ""

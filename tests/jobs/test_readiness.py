@@ -214,6 +214,13 @@ def test_a_script_names_the_outside_inputs_of_its_commands_and_no_others(tmp_pat
     assert terms.names_outside == bool(expected)
 
 
+@pytest.mark.parametrize(("ending", "has_files"), [("Return(RESULT);", True), ('Trace("Return"); RESULT;', False)])
+def test_only_a_script_that_returns_files_has_a_folder_for_them(ending, has_files):
+    text = f"Job:Main() {{ {ending} }}".replace("RESULT", 'Files.Read("a")')
+    script = compile_script(text, installed_registry().offer, "main.wit")
+    assert bool(ScriptInputs(script, "Main", [], ScriptDetails(b"out")).details.out) == has_files
+
+
 @pytest.mark.parametrize(
     ("options", "named"), [('Requires: "blender"', "blender"), ("Gpus: 1, Retries: count", "gpu"), ("Retries: 2", "")]
 )

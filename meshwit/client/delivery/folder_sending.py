@@ -33,7 +33,6 @@ from meshwit.workspace.ahead.manifest import (
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.entries import StoredContent
 
-STARTS_AT_HOME: Final = "the job starts only while this device is on"
 FIRST_RUN_S: Final = 10.0
 """How long a command waits for a first run. Its files follow in any case."""
 
@@ -52,9 +51,19 @@ def describe_folder(folder: Path, named: Iterable[str]) -> FolderManifest:
 
 
 def add_folder(
-    terms: DeliveryTerms, manifest: FolderManifest, options: JobOptions, peer: ControlClient, say: Callable[[str], None]
+    terms: DeliveryTerms,
+    manifest: FolderManifest,
+    options: JobOptions,
+    peer: ControlClient,
+    say: Callable[[str], None],
+    *,
+    needs_folder: bool = True,
 ) -> DeliveryTerms:
-    """Store the files of a manifest, and return the terms that send them. Raises OSError, ValueError and PeerError."""
+    """Store the files of a manifest, and return the terms that send them. Raises OSError, ValueError and PeerError.
+
+    Args:
+        needs_folder: the job cannot start without its files, so the user must learn if they stay on this device.
+    """
     store, reported_at = BlobStore(user_folder()), time.monotonic()
     why_home = "it repeats, and each run must see the files of its day" if options.every else ""
     if earlier := _find_predecessor(options.after, peer):
@@ -70,9 +79,9 @@ def add_folder(
             say(f"reading the inputs: {size_text(done)} of {size_text(total)}")
 
     unsent = ""
-    if why_home:
-        say(sanitize(f"{STARTS_AT_HOME}: {why_home}"))
-    else:
+    if why_home and needs_folder:
+        say(sanitize(f"the job starts only while this device is on: {why_home}"))
+    if not why_home:
         has_standby = has_own_standby(peer)
         room = find_room(store.folder, has_standby=has_standby)
         survey = ManifestSurvey(manifest, store, [*find_homes(), undo_folder(), SYSTEM.cache_folder()], room)

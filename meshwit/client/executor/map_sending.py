@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.console import log_warning
 from meshwit.client.delivery.folder_sending import (
-    STARTS_AT_HOME,
     add_folder,
     describe_folder,
     has_own_standby,
@@ -83,7 +82,7 @@ def add_map_folder(
     names = sorted(_list_names(inputs))
     # Calls may turn out to need the folder itself, where their changes are not recorded.
     manifest = replace(describe_folder(Path.cwd(), map(glob.escape, names)), has_unknown_outputs=True)
-    terms = add_folder(terms, manifest, options, peer, _report_reading)
+    terms = add_folder(terms, manifest, options, peer, log_warning, needs_folder=False)
     if terms.starts_at_home:  # calls that use no files need not wait
         obstacle = "the files of the job before it arrive only here, so calls that use files wait"
         return replace(terms, starts_at_home=False, obstacle=obstacle), None
@@ -101,11 +100,6 @@ def await_protection(peer: ControlClient, job: str, *, is_scheduled: bool) -> No
     await_standby(peer, job, log_warning, first_run_s=0 if is_scheduled else FIRST_CALL_S)
     if is_scheduled and peer.call(f"jobs/{job}/sending", SendingView).stored:
         log_warning("if this device is off at the start, calls get at most the files of this folder, as they are now")
-
-
-def _report_reading(message: str) -> None:
-    if not message.startswith(STARTS_AT_HOME):
-        log_warning(message)
 
 
 def _list_names(inputs: Iterable[str]) -> set[str]:

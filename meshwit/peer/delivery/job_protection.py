@@ -17,7 +17,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Coroutine, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -53,6 +53,11 @@ CHECK_EVERY_S: Final = 1.0
 _REPORTED_KINDS: Final = JobKind.SCRIPT, JobKind.EACH, JobKind.MAP
 _ROUNDS_MAX: Final = 3
 """Each round sends what the job has written during the one before. The rest goes with the records."""
+
+
+class _Protection(NamedTuple):
+    text: str
+    is_protected: bool = False
 
 
 class JobProtection:
@@ -108,7 +113,7 @@ class JobProtection:
             if running.id in self._wanted:
                 await self._send_ahead(running, spec, script, asked)
         except (OSError, ValueError, PeerError, StoreError, ScriptProcessError) as reason:
-            self._report(running, f"not protected: {reason}")
+            self._report(running, _Protection(f"not protected: {reason}"))
             await self._deliveries.folders.abandon_late(running)
         else:
             requirements = await asyncio.to_thread(lambda: script_inputs.list_requirements(script, spec.name))
@@ -163,28 +168,30 @@ class JobProtection:
         """Keep `running.protection` up to date while this peer leads the job."""
         while (term := self._replication.term(running.id)) and term.log == (running.epoch, self._engine.me):
             is_about_to_change = self._deliveries.folders.is_sending_software(running.id)
-            if not is_about_to_change and (state := await self._describe(running, requirements)) != running.protection:
+            state = None if is_about_to_change else await self._describe(running, requirements)
+            if state is not None and state.text != running.protection:
                 await wait_shielded(self._replication.secured(running.id))  # a new standby has to catch up
                 if state != await self._describe(running, requirements):
                     continue
                 self._report(running, state, is_announced=is_announced)
             await asyncio.sleep(CHECK_EVERY_S)
 
-    async def _describe(self, running: RunningJob, requirements: Sequence[str]) -> str:
+    async def _describe(self, running: RunningJob, requirements: Sequence[str]) -> _Protection:
         if not (standbys := self._list_standbys(running)):
-            return "not protected: no other device has the job"
+            return _Protection("not protected: no other device has the job")
         names = ", ".join(sorted(map(self._engine.mesh.name_of, standbys)))
         spec = self._replication.stored_jobs.specs[running.id]
         obstacle = await self._deliveries.find_obstacle(spec, standbys, requirements=requirements)
         if obstacle.reason:
             state = "not protected yet" if obstacle.is_temporary else "not protected"
-            return f"{state}: the job is stored on {names} too, but {obstacle.reason}"
-        return f"{PROTECTED} {describe_protection(names, self._engine.name, obstacle.caveat)}"
+            return _Protection(f"{state}: the job is stored on {names} too, but {obstacle.reason}")
+        promise = describe_protection(names, self._engine.name, obstacle.caveat)
+        return _Protection(f"{PROTECTED} {promise}", is_protected=True)
 
-    def _report(self, running: RunningJob, state: str, *, is_announced: bool = True) -> None:
-        running.protection = state
+    def _report(self, running: RunningJob, state: _Protection, *, is_announced: bool = True) -> None:
+        running.protection = state.text
         if is_announced and not running.ended.is_set():
-            running.publish(ProtectionChanged(state, at=time.time() - running.started))
+            running.publish(ProtectionChanged(state.text, state.is_protected, at=time.time() - running.started))
 
 
 def _analyse(script: ir.CompiledScript, spec: JobSpec, asked: Submission) -> script_inputs.ScriptInputs:

@@ -77,7 +77,7 @@ class PythonJobs:
     async def _list_lacking(self, peer: PeerId, survey: PackageSurvey) -> list[str]:
         if not self._engine.mesh.is_own(peer):
             raise PeerError("that device has another owner")
-        lacking = await asyncio.to_thread(_sent_packages.list_lacking, survey.pins, survey.python)
+        lacking: list[str] = await asyncio.to_thread(_sent_packages.list_lacking, survey.pins, survey.python)
         has_view = survey.view_arch and not explain_copying(self._engine.capabilities, survey.view_arch)
         if has_view and sum(pin.size for pin in survey.pins if pin.name in lacking) > AT_ONCE_BYTES_MAX:
             return []

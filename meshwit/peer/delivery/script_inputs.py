@@ -48,7 +48,8 @@ class ScriptInputs:
         results = [kind for *_, kind in script.jobs[job].results]
         types = [form.returns or "" for used in self._used for form in used.forms] + results
         has_values = any(kind.removesuffix("Collection") not in _PLAIN_TYPES for kind in results)
-        may_write = any(kind.startswith(_FILE_TYPES) for kind in types) and (has_values or "Return" in script.text)
+        may_return = any(used.name == "Return" for used in self._used)
+        may_write = any(kind.startswith(_FILE_TYPES) for kind in types) and (has_values or may_return)
         self.details = details if may_write else replace(details, out=b"")
 
     def find_obstacle(self, owners: Mapping[str, str], roots: int, standbys: int) -> str:

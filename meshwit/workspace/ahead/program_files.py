@@ -62,7 +62,7 @@ def list_program_files(programs: Iterable[bytes], variables: Mapping[str, str]) 
 def list_libraries(files: Iterable[bytes], variables: Mapping[str, str]) -> Iterator[bytes]:
     """Yield the real paths that lead to some files, and to the libraries of those that are binaries."""
     library_path, known = os.fsencode(variables.get("LD_LIBRARY_PATH", "")), set[bytes]()
-    paths, folders = [], {}
+    paths, folders = list[bytes](), dict[bytes, None]()
     for file in files:
         paths.append(file)
         for part, _ in list_loaded_parts(os.path.realpath(file), library_path, known):
