@@ -88,7 +88,7 @@ def pack_initializer(call: object, main: MainFile | None = None) -> bytes:
     if call is None:
         return b""
     known = tuple((reducers() | tensor_reducers() | inherited_reducers()).items())
-    return dumps_by_value(call, reducers=known, main_names=main.names if main else frozenset())
+    return dumps_by_value(call, reducers=known, main_names=main.names if main else frozenset(), replaces_pools=True)
 
 
 def _snapshot_buffers(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryview]]:
@@ -112,6 +112,6 @@ def dumps_with_files(
     main_names: frozenset[str] = frozenset(),
     persistent_id: Callable[[Any], object] | None = None,
 ) -> bytes:
-    """Pickle by value, with mapped arrays as file references. Raises pickling errors."""
+    """Pickle a call by value, with mapped arrays as file references and pools replaced. Raises pickling errors."""
     known = *reducers().items(), *tensor_reducers().items()
-    return dumps_by_value(value, protocol, buffer_callback, known, main_names, persistent_id)
+    return dumps_by_value(value, protocol, buffer_callback, known, main_names, persistent_id, replaces_pools=True)

@@ -54,6 +54,7 @@ from meshwit.pycall.pickling.main_import import IMPORTED_MAIN
 from meshwit.pycall.pickling.namespace_watch import NamespaceWatch
 from meshwit.pycall.pickling.native_paths import loads
 from meshwit.pycall.pickling.package_versions import is_installed_module
+from meshwit.pycall.pickling.pool_stand_ins import reduce_pool
 from meshwit.pycall.pickling.process_generators import generator_reducers
 from meshwit.pycall.pickling.used_names import names_in, submodules
 
@@ -73,6 +74,8 @@ def dumps_by_value(
     reducers: tuple[tuple[type, Callable[[Any], Any]], ...] = (),
     main_names: frozenset[str] = frozenset(),
     persistent_id: Callable[[Any], object] | None = None,
+    *,
+    replaces_pools: bool = False,
 ) -> bytes:
     """Pickle a value. Raises the errors of pickling.
 
@@ -80,6 +83,7 @@ def dumps_by_value(
         reducers: for further types.
         main_names: the globals that the recipient has from its own import of the main file.
         persistent_id: as the method of `pickle.Pickler`.
+        replaces_pools: see `pool_stand_ins`. A module's variable must not get one, or tasks would not create their own.
     """
     file = io.BytesIO()
     kind = pickler_class((*reducers, *generator_reducers().items()))
@@ -88,7 +92,7 @@ def dumps_by_value(
     else:
         pickler = _with_persistent_ids(kind)(file, protocol=protocol, buffer_callback=buffer_callback)
         pickler.find_id = persistent_id
-    pickler.main_names = main_names
+    pickler.main_names, pickler.replaces_pools = main_names, replaces_pools
     main_globals = vars(sys.modules["__main__"])
     pickler.globals_ref[id(main_globals)] = _Globals(
         {name: main_globals[name] for name in _OF_MODULE if name in main_globals}
@@ -188,6 +192,7 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
         )
 
         main_names: frozenset[str] = frozenset()
+        replaces_pools = False
         is_trial = False
         is_round_trip = False
         """Nothing is replaced by its name then, or the copy of an object could share parts with the original."""
@@ -207,6 +212,8 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
                 return pkgutil.resolve_name, (f"{IMPORTED_MAIN}:{name}",)
             if not self.is_round_trip and (name := find_export(value)) and is_sent_by_name(name, value, self.copy):
                 return pkgutil.resolve_name, (name,)
+            if self.replaces_pools and (stand_in := reduce_pool(value)):
+                return stand_in
             try:
                 reduced = super().reducer_override(value)
             except NameError:
