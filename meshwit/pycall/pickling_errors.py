@@ -10,6 +10,7 @@ from types import FunctionType, MethodType
 from typing import Any, Final
 
 from meshwit.pycall.pickling.by_value import dumps_by_value
+from meshwit.pycall.pickling.inherited_objects import explain_inheritance
 from meshwit.pycall.pickling.used_names import list_global_names
 
 _REMEDY: Final = (
@@ -30,7 +31,7 @@ def annotate_pickling_error(
     if any(isinstance(value, Future) for value in (*arguments, *(named or {}).values())):
         reason.add_note("a future cannot be an argument here: pass its `result()`")
     elif culprit := next(_CulpritSearch(main_names).search_call(function, arguments, named or {}), ""):
-        reason.add_note(f"{culprit} cannot leave this process: {_REMEDY}")
+        reason.add_note(f"{culprit} cannot leave this process: {explain_inheritance(reason) or _REMEDY}")
     return reason
 
 
@@ -85,7 +86,7 @@ class _CulpritSearch:
 
     def _is_serializable(self, value: object) -> bool:
         try:
-            dumps_by_value(value, main_names=self._main_names)
+            dumps_by_value(value, main_names=self._main_names, replaces_pools=True)
         except Exception:  # pickle can raise anything
             return False
         return True

@@ -28,6 +28,7 @@ _CLASSES: Final = {
     "sharedctypes": ("Synchronized", "SynchronizedArray", "SynchronizedString"),
     "connection": ("Connection",),
 }
+_KEEPS_CALLS: Final = "such an object keeps all calls on this device"
 _offered: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
 _log = logging.getLogger(__name__)
 
@@ -41,6 +42,15 @@ def inherited_reducers() -> dict[type, Callable[[Any], Any]]:
     registered = vars(reduction.ForkingPickler)["_extra_reducers"]
     raw = [kind for kind, reduce in registered.items() if reduce.__module__ == "multiprocessing.sharedctypes"]
     return dict.fromkeys(kinds, _offer) | dict.fromkeys(raw, _offer_raw)
+
+
+def explain_inheritance(reason: Exception) -> str:
+    """Say what to do if this pickling error comes from a lock, a queue or a shared value; otherwise return ""."""
+    if not (isinstance(reason, RuntimeError) and "through inheritance" in str(reason)):
+        return ""
+    by_manager = "create it with a `multiprocessing.Manager()`"
+    by_spawn = 'create it with `multiprocessing.get_context("spawn")` and pass it in `initargs`'
+    return f"{by_spawn if hasattr(reduction, 'sendfds') else by_manager}; {_KEEPS_CALLS}"
 
 
 def fetch(address: str, key: int) -> Any:
@@ -71,6 +81,22 @@ def _address(pid: int) -> str:
     return str(listener.address)
 
 
+def _check_context(value: object) -> None:
+    """Raise ValueError for an object of the `fork` context. Its semaphores have no name by which to open them."""
+    parts = [value]
+    for part in parts:
+        if getattr(getattr(part, "_semlock", None), "name", "") is None:
+            name = "Value" if type(value).__name__ == "Synchronized" else type(value).__name__
+            name = "Array" if name.startswith("Synchronized") else name
+            raise ValueError(
+                f"this `{name}` works only in forked processes. Create it with "
+                f'`multiprocessing.get_context("spawn").{name}(...)`, or first call '
+                f'`multiprocessing.set_start_method("spawn")`; {_KEEPS_CALLS}'
+            )
+        members = getattr(part, "__dict__", {}).values()
+        parts += [each for each in members if type(each).__module__ == "multiprocessing.synchronize"]
+
+
 def _serve(listener: Any) -> None:
     sharer = importlib.import_module("multiprocessing.resource_sharer")
     child: Any = SimpleNamespace(duplicate_for_child=int, DupFd=sharer.DupFd)
@@ -80,8 +106,9 @@ def _serve(listener: Any) -> None:
             with listener.accept() as line:
                 key = line.recv()
                 try:
+                    _check_context(_offered[key])
                     line.send(_offered[key])
-                except Exception as reason:  # as for a lock of the `fork` context
+                except Exception as reason:  # pickle can raise anything
                     line.send(pickle.PicklingError(f"an argument of the initializer cannot be shared: {reason}"))
         except (OSError, EOFError, AuthenticationError) as reason:
             _log.debug("a worker process did not get its object: %s", reason)
