@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import linecache
 import re
 import sys
+from functools import lru_cache
 from typing import Final
 
 from meshwit.lazy import lazy_module
@@ -60,6 +62,8 @@ def exception_of(reason: BaseException | None, lines: str) -> BaseException:
         error = TaskExitError(f"the task called sys.exit({cause})", lines)
         error.code = cause.code
         return error
+    if type(reason) is TaskError and reason.__cause__ and not isinstance(reason.__cause__, Exception):
+        reason = _derive_from_cause(reason, reason.__cause__)
     if name := _missing_global(reason, lines):
         reason.add_note(
             f"the program has a global `{name}`: to send it with a function, name it in the function's code"
@@ -68,6 +72,22 @@ def exception_of(reason: BaseException | None, lines: str) -> BaseException:
         reason.add_note(f"the program has added `{name}`, which tasks do not repeat: do that in an `initializer`")
     reason.add_note(TRACEBACK_NOTE + _add_source_lines(lines))
     return reason
+
+
+def _derive_from_cause(error: TaskError, cause: BaseException) -> TaskError:
+    """Return an error that handlers of its cause catch too, such as those of `KeyboardInterrupt`."""
+    with contextlib.suppress(Exception):  # some classes cannot be combined, or created without their arguments
+        kind: type = type(cause)
+        derived = _combine_classes(kind)(error.message)
+        vars(derived).update(vars(cause))
+        derived.args, derived.__cause__ = cause.args, cause
+        return derived
+    return error
+
+
+@lru_cache(64)
+def _combine_classes(kind: type) -> type[TaskError]:
+    return type(kind.__name__, (TaskError, kind), {"__module__": __name__})
 
 
 def _missing_global(reason: BaseException, lines: str) -> str:

@@ -158,9 +158,10 @@ class _MapReader:
                 results = self._await_item(results, number)
                 yield self._load(results, number)
             results = self._await_item(results, None)  # a consumer need not ask for more than the last value
-        except KeyboardInterrupt:
-            with contextlib.suppress(PeerError):
-                self._peer.cancel_job(self._job)
+        except KeyboardInterrupt as interrupt:
+            if not isinstance(interrupt, TaskError):  # that is the failure of one call, and not Ctrl-C
+                with contextlib.suppress(PeerError):
+                    self._peer.cancel_job(self._job)
             raise
         finally:
             self._end_progress()
