@@ -40,6 +40,7 @@ from meshwit.peer.exec.dedicated.sandbox import Sandbox
 from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.exec.process_start import USUAL_MODULES
 from meshwit.peer.exec.shared_directory import ProcessDirectory, scratch_root
+from meshwit.peer.exec.worker_numbers import WorkerNumbers
 from meshwit.peer.forking.availability import open_sources
 from meshwit.peer.jobs.device_interface import JobDevice
 from meshwit.peer.jobs.installation.install_holds import InstallHolds
@@ -182,6 +183,7 @@ class JobEngine:
             "codec_setup": self._worker_setup(),
             "idle_s": settings.idle_s,
             "fork": self._sources.start_worker if self._sources else None,
+            "numbers": WorkerNumbers(),
         }
         self.install_holds = InstallHolds(settings.journal)
         self._pool = WorkerPool(settings.workers, **self._pool_options)

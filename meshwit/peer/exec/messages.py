@@ -84,10 +84,11 @@ class UnfitWorkerError(Exception):
 
 
 class PrepareTask(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """The setup of a step; loaded on arrival, and kept until `Release`."""
+    """The setup of a step; loaded on arrival, and kept until `Release`. See `worker_numbers` for ``number``."""
 
     step: int
     setup: Encoded
+    number: int = 1
 
 
 class RunItems(msgspec.Struct, frozen=True, array_like=True, tag=2):

@@ -88,13 +88,13 @@ class WorkerOutbox:
         for worker, pieces in unsent.items():
             worker.send(pieces)
 
-    def send_program(self, slot: int, step_id: int) -> None:
-        """Send the setup of a step. Raises FrameError if it is too large."""
+    def send_program(self, slot: int, step_id: int, number: int) -> None:
+        """Send the setup of a step, and the process's number. Raises FrameError if it is too large."""
         worker = self._workers[slot]
         if worker is not None:
             setup, inline = self.setups[step_id]
             self._segments.share(setup.places, worker.name)
-            self.send(slot, PrepareTask(step_id, setup), inline)
+            self.send(slot, PrepareTask(step_id, setup, number), inline)
 
     def send_run(self, run: SendRun, header: LargeBytes, buffers: Sequence[memoryview]) -> None:
         """Send items, encoded as one list. Raises FrameError if they are too large."""

@@ -52,6 +52,7 @@ from meshwit.peer.exec.process_start import Fork, exit_cause
 from meshwit.peer.exec.progress_page import Progress
 from meshwit.peer.exec.shared_directory import ProcessDirectory, memory_root
 from meshwit.peer.exec.shared_memory import SegmentError, Segments, segments_max
+from meshwit.peer.exec.worker_numbers import WorkerNumbers
 from meshwit.peer.exec.worker_process import GRACE_S, BusyWorker, WorkerProcess, WorkerSupervisor
 from meshwit.system import SYSTEM
 
@@ -94,6 +95,7 @@ class WorkerPool:
         venv: Path | None = None,
         viewed: Fork | None = None,
         fork: Fork | None = None,
+        numbers: WorkerNumbers | None = None,
     ) -> None:
         """Create a pool; no process starts yet.
 
@@ -112,6 +114,7 @@ class WorkerPool:
             venv: a built environment for the processes, instead of this one.
             viewed: starts the processes with a caller's Python, instead of this one.
             fork: starts the processes that use this Python, instead of a new interpreter for each.
+            numbers: those that it shares with the other pools of its device.
         """
         self.size: Final = usable_cores() if size is None else size
         self._core = PoolCore(self.size, idle_s=idle_s)
@@ -124,6 +127,7 @@ class WorkerPool:
         self._venv, self._viewed = venv, viewed
         self._fork = None if venv else viewed or fork
         self._templates: dict[int, Fork] = {}
+        self._numbers = numbers or WorkerNumbers()
         self._crew = WorkerSupervisor(self.size, self._on_frame, self._on_exit, pipe_threads=pipe_threads)
         self._batches = OpenBatches(self.size)
         self._effects: deque[do.Effect] = deque()
@@ -165,6 +169,7 @@ class WorkerPool:
                 timer.cancel()
         for slot, worker in enumerate(self._crew.workers):
             if worker is not None:
+                self._numbers.release(worker)
                 busy = not self._core.is_idle(slot)
                 if not busy:
                     self._outbox.send(slot, Stop())
@@ -448,6 +453,7 @@ class WorkerPool:
 
     def _on_exit(self, slot: int, worker: WorkerProcess, at: Progress) -> None:
         self._segments.gone(worker.name)
+        self._numbers.release(worker)
         if self._closing:
             return
         self._trim_if_idle()
@@ -497,6 +503,7 @@ class WorkerPool:
             case do.Kill(slot):
                 worker = self._crew.workers[slot]
                 if worker is not None:
+                    self._numbers.release(worker)  # its replacement may start before it has ended
                     worker.kill()
             case do.StopWorker(slot):
                 self._outbox.send(slot, Stop())
@@ -510,8 +517,9 @@ class WorkerPool:
             self._effects.extend(self._core.exited(slot, Death(str(error)), self._loop.time()))
 
     def _send_prepare(self, slot: int, step_id: int) -> None:
+        worker, tenant = self._crew.workers[slot], self._core.tenant(slot)
         try:
-            self._outbox.send_program(slot, step_id)
+            self._outbox.send_program(slot, step_id, self._numbers.assign(worker, tenant) if worker and tenant else 1)
         except FrameError as error:
             # The worker process will fail its runs as "never prepared"; such a setup cannot run anywhere.
             self._loop.call_exception_handler({"message": "a step's program is too large", "exception": error})

@@ -130,6 +130,10 @@ class PoolCore:
         """The run that the worker process of a slot works on."""
         return self._slots[slot_index].running
 
+    def tenant(self, slot_index: int) -> str:
+        """The tenant that has claimed the worker process of a slot; may be empty."""
+        return self._slots[slot_index].tenant
+
     def is_idle(self, slot_index: int) -> bool:
         """True if the worker process of a slot is ready and has no work."""
         return self._slots[slot_index].is_idle

@@ -285,6 +285,7 @@ class WorkerRuntime:
         cells = self._page.cells
         cells[progress_page.LOADING_STEP] = prepare.step
         cells[progress_page.LOADING] = 1
+        RunningTask.process_number = prepare.number
         try:
             load = self._load or self._import_loader()
             self._steps[prepare.step] = load(self._decode(prepare.setup, inline))

@@ -1,4 +1,4 @@
-"""Lets other threads of a worker process abandon its running task."""
+"""What a worker process offers to the code around its running task."""
 
 from __future__ import annotations
 
@@ -6,7 +6,10 @@ from collections.abc import Callable
 
 
 class RunningTask:
-    """The task on the main thread of this worker process, for other threads."""
+    """The task on the main thread of this worker process."""
+
+    process_number = 1
+    """The number of this process among those of its caller on this device."""
 
     abandon: Callable[[BaseException], None]
-    """Reports it as failed and ends the process. The caller must keep the task from returning meanwhile."""
+    """Reports it as failed and ends the process. The calling thread must keep the task from returning meanwhile."""

@@ -24,6 +24,7 @@ from meshwit.pycall.worker.conventions.adoption import Conventions
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.import_watch import ImportWatch
 from meshwit.pycall.worker.main_module import MainNames
+from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.system import SYSTEM
 
 _POLL_S: Final = 0.2
@@ -66,7 +67,8 @@ class TaskMultiprocessing:
 
     def _become_child(self, process: Any) -> None:
         if process.parent_process() is None:  # libraries recognize a worker by these
-            process.current_process().name = f"MeshwitProcess-{os.getpid()}"
+            current, number = process.current_process(), RunningTask.process_number
+            current.name, current._identity = f"MeshwitProcess-{number}", (number,)
             process._parent_process = _parent_process(process._ParentProcess)
         if self._authkey:
             process.current_process().authkey = self._authkey
