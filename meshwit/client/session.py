@@ -298,12 +298,17 @@ class Session:
         Raises:
             ValueError: the activity is unknown or cannot be called this way, or the requirement cannot be parsed.
         """
+        needs = StreamNeeds(requires, retries, parse_resources(cores, memory, gpus, gpu_memory, resources))
+        return self._open_stream(activity, arguments, needs, calling)
+
+    def _open_stream(
+        self, activity: str, arguments: int | None, needs: StreamNeeds, calling: CallerContext | None
+    ) -> Stream:
         if self._closed:
             raise RuntimeError("the session is closed")
         peer = self._ready.result()
         task = item_call(peer.registry.offer, activity, arguments)
         program = calling or state_capture.context_for(activity)
-        needs = StreamNeeds(requires, retries, parse_resources(cores, memory, gpus, gpu_memory, resources))
         made: Future[Stream] = Future()
 
         async def lead() -> None:
@@ -462,6 +467,11 @@ def stream(
         resources=resources,
         calling=calling,
     )
+
+
+def open_stream(activity: str, arguments: int, needs: StreamNeeds, calling: CallerContext | None) -> Stream:
+    """As `stream`, with needs that its keywords cannot express."""
+    return _shared_session()._open_stream(activity, arguments, needs, calling)
 
 
 async def run_async(

@@ -10,7 +10,7 @@ import sys
 import tempfile
 import threading
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import BrokenExecutor, Future
 from dataclasses import dataclass, field
 from functools import partial
@@ -28,6 +28,7 @@ from meshwit.client.executor.call_durations import GROUPS_PER_SLOT, CallDuration
 from meshwit.client.executor.call_groups import CallGroup
 from meshwit.client.executor.calls_by_name import RepeatedCalls, SharedFunctions
 from meshwit.client.executor.direct_calls import DirectCalls
+from meshwit.client.executor.slot_sharing import restrict_to_home, share_slots, warn_of_old_devices
 from meshwit.client.executor.task_limit import TaskLimit
 from meshwit.client.local_fallback_notice import is_in_task, warn_unusable_members, warn_working_alone
 from meshwit.client.streams import Stream
@@ -90,7 +91,8 @@ NO_FUNCTION: Final = (
 SAME_PYTHON: Final = f"python == {sys.version_info.major}.{sys.version_info.minor}"
 FIELD_BYTES_MAX: Final = 4 * 1024 * 1024
 """Larger settings and initializers are sent as blobs: peer messages are limited to 16 MiB."""
-_WITHOUT_LARGE_GROUPS: Final = frozenset({"0.1.0", "0.1.1", "0.1.2", "0.1.3"})
+_OLD_VERSIONS: Final = frozenset({"0.1.0", "0.1.1", "0.1.2", "0.1.3"})
+"""These take no large function with a group, and let no calls share a slot."""
 _view_offer = lazy_module("meshwit.client.file_view_offer")
 _shared_functions, _shared_durations = LargeFunctions(expects_repeats=False), CallDurations()
 """For the executors of `meshwit.map`, each of which makes only one map."""
@@ -172,7 +174,7 @@ class CallStreams:
 
     Args:
         here: use an in-process peer even if one runs on this device.
-        tasks_max: maximum concurrent tasks.
+        tasks_max: concurrent tasks; see `slot_sharing` if they exceed the slots.
         initializer: called with its arguments in each process before its first task.
         per_process: calls after which a process is replaced; 0 for never.
         imports_main: each process imports the main file before that.
@@ -254,6 +256,13 @@ class CallStreams:
         """Number of pickled calls that can run at the same time."""
         return self._stream(PICKLED, StreamNeeds()).slots
 
+    def count_processes(self, needs: StreamNeeds) -> int:
+        """How many calls with these needs run at a time, as far as devices and cores decide it."""
+        if self.tasks_max is not None:
+            return self.tasks_max
+        of_one_core = msgspec.structs.replace(needs, resources=msgspec.structs.replace(needs.resources, cores=0))
+        return max(1, self._stream(PICKLED, of_one_core).slots // (needs.resources.cores or 1))
+
     def call_function(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
         """Run function calls; `places` are their `map` indices. Unpicklable calls fail. Raises RuntimeError once
         closed."""
@@ -273,8 +282,9 @@ class CallStreams:
             annotate_pickling_error(reason, function, main_names=self._main_names)
             return [_failed_future(reason) for _ in calls]
         form = self._form_for(packed)
-        stream = self._stream(form, series.needs, series.snapshot)
         found = [self._pack(function, packed, call, always_code=form is BY_VALUE) for call in calls]
+        pickles = itertools.chain([packed.code], (each[0] for each in found if isinstance(each, tuple)))
+        stream = self._stream(form, self._restrict(series.needs, pickles), series.snapshot)
         if stream.takes_blobs:
             self._arrays.share([each[1] for each in found if isinstance(each, tuple)])
             for at, item in enumerate(found):
@@ -361,7 +371,7 @@ class CallStreams:
 
     def call_pickled(self, call: bytes, buffers: list[memoryview], needs: StreamNeeds) -> Future[Any]:
         """Run a call that is already pickled. Raises RuntimeError once closed."""
-        stream = self._stream(PICKLED if b"cloudpickle" not in call else CODE_PICKLED, needs)
+        stream = self._stream(PICKLED if b"cloudpickle" not in call else CODE_PICKLED, self._restrict(needs, [call]))
         call, buffers = with_short_head(call, buffers)
         sent: list[Any] = [*buffers]
         if stream.takes_blobs:
@@ -410,6 +420,9 @@ class CallStreams:
     def _pack_function(self, function: Callable[..., Any]) -> PackedFunction:
         known = _shared_functions if self.reuses_processes else self._large_functions
         return known.pack(function, self._blobs, self._main_names)
+
+    def _restrict(self, needs: StreamNeeds, pickles: Iterable[object]) -> StreamNeeds:
+        return needs if self.tasks_max is None or self.here else restrict_to_home(needs, pickles)
 
     def _label(self, series: CallSeries, calls: list[Call], places: Sequence[int]) -> list[ItemLabel]:
         numbered = () if self.here else itertools.zip_longest(places, calls)  # without a peer, nobody lists them
@@ -507,7 +520,10 @@ class CallStreams:
             return self._open(form, needs, snapshot)
 
     def _open(self, form: CallForm, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
-        stream = self._open_stream(form, needs, snapshot)
+        if self.tasks_max is not None and form.activity == PICKLED.activity and not form.is_internal:
+            needs, stream = self._open_sized(form, needs, snapshot, self.tasks_max)
+        else:
+            stream = self._open_stream(form, needs, snapshot)
         stream.hint = form.hint
         stream.tasks_max, stream.limit = self.tasks_max or stream.tasks_max, self._limit
         if form.activity == PICKLED.activity:
@@ -519,6 +535,20 @@ class CallStreams:
             stream.convert = with_own_arrays
             stream.instead = RepeatedCalls(self._shared, partial(self._open_for_repeats, needs, snapshot)).rerun
         return stream
+
+    def _open_sized(
+        self, form: CallForm, needs: StreamNeeds, snapshot: CallerSnapshot, size: int
+    ) -> tuple[StreamNeeds, Stream]:
+        """Open a stream on which `size` calls run at a time. Only an open stream shows how many slots it has."""
+        needs = self._restrict(needs, [self._find_context(form, snapshot).initializer])
+        stream = self._open_stream(form, needs, snapshot)
+        if shared := share_slots(needs, size, stream.slots, self._peer):
+            stream.close()
+            needs, stream = shared, self._open_stream(form, shared, snapshot)
+            stream.window_min = size
+            if self._has_old_members:
+                warn_of_old_devices(size)
+        return needs, stream
 
     def _open_for_repeats(self, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
         """A stream of pickled calls, also if the executor is shut down by now."""
@@ -542,9 +572,7 @@ class CallStreams:
         return self._open_stream(INTERNAL if form.is_internal else PICKLED, needs, snapshot)
 
     def _open_stream(self, form: CallForm, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
-        calling = snapshot.contexts.get(form.activity)
-        if calling is None and form.activity.casefold().startswith("python."):
-            calling = snapshot.contexts[form.activity] = self._describe_caller(form)
+        calling = self._find_context(form, snapshot) if form.activity.casefold().startswith("python.") else None
         if calling and form.activity == PICKLED.activity and not form.is_internal and (self._peer or self.declared):
             sends_bytecode = form.needs == SAME_PYTHON or self._pool.initializer or ASSIGNMENTS.has_bytecode()
             python = describe_caller(own_module_names(), self.declared, sends_bytecode=sends_bytecode)
@@ -556,18 +584,11 @@ class CallStreams:
                 calling, python=python, view=view, local_paths=self.local_paths, process=os.getpid()
             )
             self._has_other_members = len(members) > 1
-            self._has_old_members = any(member.version in _WITHOUT_LARGE_GROUPS for member in members)
+            self._has_old_members = any(member.version in _OLD_VERSIONS for member in members)
             if view is not None and self._has_other_members:
                 calling = msgspec.structs.replace(calling, loaded_files=pack_loaded_files())
         if self._peer is None:
-            return session.stream(
-                form.activity,
-                arguments=form.arguments,
-                requires=needs.requires,
-                retries=needs.retries,
-                calling=calling,
-                **needs.resources.keywords(),
-            )
+            return session.open_stream(form.activity, form.arguments, needs, calling)
         taken = needs.resources  # as a requirement too, so that an older peer fails instead of ignoring them
         for_live = ""
         if calling and self.live_paths and not form.is_internal:
@@ -591,6 +612,11 @@ class CallStreams:
             part_of="" if form.is_internal else self.part_of,
         )
         return remote_streams.open_stream(self._peer, asked, self._codec)
+
+    def _find_context(self, form: CallForm, snapshot: CallerSnapshot) -> CallerContext:
+        if form.activity not in snapshot.contexts:
+            snapshot.contexts[form.activity] = self._describe_caller(form)
+        return snapshot.contexts[form.activity]
 
     def _describe_caller(self, form: CallForm) -> CallerContext:
         """Describe the caller. Only devices that run pickled calls get its modules."""

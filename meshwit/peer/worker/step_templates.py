@@ -32,7 +32,7 @@ class StepTemplates:
         self._programs: dict[int, PythonProgram] = {}
 
     def open_at_home(self, number: int, opened: OpenStep) -> None:
-        """Follow a step of a caller on this device, which runs in the shared pool."""
+        """Follow a step of a caller on this device, whose processes use the peer's own Python."""
         if self._templates and opened.calling and opened.calling.program_imports:
             self._open(number, opened, opened.calling.environment, None)
 

@@ -473,8 +473,14 @@ class WorkerService:
             if (step := self.host.hosted(effect.number)) is not None:
                 step.runs_code = setup.runs_code
             timeout_s, tenant = opened.timeout_s, setup.tenant
-            shares_slots = step and setup.runs_program and standing.is_owners and self._oversubscribe(step)
+            shares_slots = step and (setup.runs_program or tenant) and standing.is_owners and self._oversubscribe(step)
+            if step and tenant and step.tasks_per_slot < opened.resources.tasks_per_slot:
+                most = step.tasks_per_slot * self.host.slot_grants.slots
+                self._loop.call_soon(
+                    self._announce, step, f"runs only {most} calls at a time, so some may have to wait"
+                )
             is_dedicated = shares_slots or opened.resources.gpu_count
+            is_plain = not (opened.resources.gpu_count or setup.is_sandboxed)  # so its processes can be reused
             make_pool: Callable[[], WorkerPool] | None
             make_pool = partial(WorkerPool, 1, **self._pool_options) if is_dedicated else None
             if setup.is_sandboxed:
@@ -511,9 +517,9 @@ class WorkerService:
             def prepare_without_view(reason: str = "") -> None:
                 if step and step.number != effect.number:  # a new leader has prepared it anew, and gets the repeats
                     return
-                prepare(setup.fields, make_pool)
+                prepare(setup.fields, make_pool, kept_for=tenant if is_plain else None)
                 self._templates.close(effect.number)
-                if tenant and make_pool is None and not is_remote:
+                if tenant and is_plain and not is_remote:
                     self._templates.open_at_home(effect.number, opened)
                 if step and standing.is_owners and opened.calling and opened.calling.python:
                     self.environments.open(step, opened.calling.python, move, is_local=standing.own)

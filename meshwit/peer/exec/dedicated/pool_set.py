@@ -4,9 +4,9 @@ CUDA reads `CUDA_VISIBLE_DEVICES` once per process and keeps its memory until th
 nothing of other steps. So such a step runs each batch in a **dedicated** pool of one process, which later batches with
 the same GPUs reuse, and which ends with the step. The caller limits the batches that run at once.
 
-A step in a built environment or a file view has dedicated processes too. They stay for the next step of the same
-caller, as shared ones do, because imports are slow. One that is still starting stays only if its step
-`warms_up`, since otherwise the caller's files are no longer served.
+A step in a built environment or a file view has dedicated processes too, as has one whose calls share slots. They stay
+for the next step of the same caller, as shared ones do, because imports are slow. One that is still starting stays
+only if its step `warms_up`, since otherwise the caller's files are no longer served.
 """
 
 from __future__ import annotations
@@ -66,6 +66,7 @@ class _DedicatedStep:
     on_death: OnDeath
     options: dict[str, Any]
     kept_for: object
+    template: Fork | None = None
 
 
 @dataclass(slots=True)
@@ -112,8 +113,10 @@ class PoolSet:
             self._steps[step_id] = _DedicatedStep(make_pool, setup, on_death, options, kept_for)
 
     def use_template(self, step_id: int, fork: Fork) -> None:
-        """As `WorkerPool.use_template`, for a step in the shared pool."""
-        if isinstance(self.shared, WorkerPool):
+        """As `WorkerPool.use_template`."""
+        if step_id in self._steps:
+            self._steps[step_id].template = fork
+        elif isinstance(self.shared, WorkerPool):
             self.shared.use_template(step_id, fork)
 
     def release(self, step_id: int) -> None:
@@ -248,6 +251,8 @@ class PoolSet:
         self._dedicated[free] = _Dedicated(pool, batch.step_id, step, batch.gpus)
         setup = {**step.setup, "gpus": list(batch.gpus)}
         pool.prepare(batch.step_id, setup, on_death=lambda _, cause: step.on_death(free, cause), **step.options)
+        if step.template is not None:
+            pool.use_template(batch.step_id, step.template)
         return free
 
     def _close(self, slot: int) -> None:

@@ -1,0 +1,51 @@
+"""Gives a pool of a stated size that many processes, even if its devices have fewer slots.
+
+Programs choose such a size for calls that wait, either for the network or for each other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cache
+from typing import Final
+
+from msgspec.structs import replace
+
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.console import log_warning
+from meshwit.lazy import lazy_module
+from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.pycall.worker.file_guard import SHARED_STATE
+from meshwit.requirements.resources import NO_RESOURCES
+
+_cluster_nodes = lazy_module("meshwit.peer.jobs.queue.cluster_nodes")
+_SHARED_STATE_NAMES: Final = [(module.encode(), name.encode()) for module, name in SHARED_STATE]
+
+
+def share_slots(needs: StreamNeeds, size: int, slots: int, peer: ControlClient | None) -> StreamNeeds | None:
+    """Return the needs with which `size` calls run at a time on these slots; None if they need not or must not share.
+
+    Calls that reserve resources never share, and a cluster adds slots when calls are waiting.
+    """
+    if size <= slots or needs.resources != NO_RESOURCES or (peer and _cluster_nodes.cluster_nodes(peer.folder)):
+        return None
+    return replace(needs, resources=replace(needs.resources, tasks_per_slot=-(-size // slots)))
+
+
+def restrict_to_home(needs: StreamNeeds, pickles: Iterable[object]) -> StreamNeeds:
+    """Require this device if the pickles hold state of `multiprocessing`, such as a barrier.
+
+    Other devices would refuse these calls anyway, but their slots would count towards the size of the pool.
+    """
+    searched = (each for each in pickles if isinstance(each, bytes))
+    if not any(name in each and module in each for each in searched for module, name in _SHARED_STATE_NAMES):
+        return needs
+    return replace(needs, requires=f"({needs.requires}) and home" if needs.requires else "home")
+
+
+@cache
+def warn_of_old_devices(size: int) -> None:
+    """Warn once for each size that some devices ignore it."""
+    log_warning(
+        f"fewer than {size} calls may run at a time, because devices with meshwit 0.1.3 or older run only one per slot"
+    )
