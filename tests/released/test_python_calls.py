@@ -42,6 +42,9 @@ with meshwit.Executor(requires=f'peer == "{worker}"') as executor:
     large = executor.submit(lambda array: numpy.add(array, 1, out=array), numpy.ones(500_000)).result()
     assert (large == 2).all() and large.flags.writeable
     assert any("call_all" in each for each in executor.map(caller_name, range(5000))), "no call was grouped"
+    if hasattr(executor, "kill_workers"):  # only today's callers can send an object that holds a pool
+        held = Box([3, executor, executor.map])
+        assert executor.submit(lambda: held.value[0]).result() == 3
     if worker == device:
         assert any("_answer" in executor.submit(caller_name).result() for _ in range(5000)), "no call was direct"
         array = numpy.memmap("array", "u1", "w+", shape=3)

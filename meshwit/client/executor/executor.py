@@ -16,8 +16,7 @@ import math
 import os
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
-from concurrent.futures import Executor as FuturesExecutor
-from concurrent.futures import Future
+from concurrent.futures import Future, ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 from types import TracebackType
@@ -61,17 +60,19 @@ _SUBMITTED_PER_SLOT: Final = 8
 """If this is lower, the job always seems about to end, and slow devices idle. If higher, Dask keeps more results."""
 
 
-class Executor(FuturesExecutor):
+class Executor(ProcessPoolExecutor):
     """An executor for calls on the mesh. Thread-safe; use it as a context manager or call `shutdown`.
 
-    Each executor has its own worker processes, so tasks never see another executor's state.
+    Each executor has its own worker processes, so tasks never see another executor's state. Libraries recognize a pool
+    of processes by its class, so this derives from `ProcessPoolExecutor`, and replaces all of its methods.
 
     A future can be cancelled until its task is sent to a peer; it is then running. If the function raises, the
     future holds that exception with the end of the traceback as a note, or an equivalent `TaskError` if the
     exception cannot be sent.
 
     Args:
-        max_workers: maximum concurrent tasks; by default as many as the devices accept.
+        max_workers: concurrent tasks; by default as many as the devices have slots. More than that share the slots,
+            unless they reserve resources.
         initializer: called with `initargs` once per process, before its first task.
         initargs: arguments for the initializer.
         max_tasks_per_child: calls after which a process is replaced.
@@ -146,13 +147,13 @@ class Executor(FuturesExecutor):
         return self._streams.here
 
     @property
-    def _broken(self) -> str | bool:
+    def _broken(self) -> str | bool:  # type: ignore[override]
         """Why no more calls can run, or False, as in the standard library's executors."""
         return self._streams.broken or False
 
     @property
     def _max_workers(self) -> int:
-        """How many calls Dask submits at a time. Otherwise it would go by the cores of this device."""
+        """How many calls Dask and other libraries submit at a time."""
         return self._streams.tasks_max or _SUBMITTED_PER_SLOT * max(1, self.slots)
 
     def __exit__(
@@ -297,6 +298,12 @@ class Executor(FuturesExecutor):
             self._runs.clear()
         self._dependent.close(self._streams.cancel, cancel=True)
 
+    def terminate_workers(self) -> None:
+        """The same as `cancel`, under the name that the standard library has since Python 3.14."""
+        self.cancel()
+
+    kill_workers = terminate_workers
+
     @property
     def slots(self) -> int:
         """Number of pickled calls that can run at the same time."""
@@ -305,6 +312,11 @@ class Executor(FuturesExecutor):
     def _reuse_processes(self) -> Executor:
         """Share worker processes between calls of `meshwit.map` and joblib. Each still starts with empty caches."""
         self._streams.reuses_processes = True
+        return self
+
+    def _continue_from(self, former: Executor) -> Executor:
+        """Use the worker processes of an executor with the same initializer, in the state in which it left them."""
+        self._streams.id = former._streams.id
         return self
 
     def submit_pickled(self, call: bytes, buffers: list[memoryview]) -> Future[Any]:

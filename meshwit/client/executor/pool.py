@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 import itertools
 import math
+import multiprocessing.pool
 import queue
 import threading
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import CancelledError, Future
-from functools import partial
+from functools import cached_property, partial
 from multiprocessing.pool import RemoteTraceback  # type: ignore[attr-defined]
 from typing import Any, Final, Self, TypeAlias
 
@@ -32,11 +33,14 @@ TASKS_MAX: Final = 2048
 many under way. More would slow down short calls; fewer would leave a large mesh unevenly loaded."""
 
 
-class Pool:
+class Pool(multiprocessing.pool.Pool):
     """A replacement for `multiprocessing.Pool` whose calls run on the mesh. Thread-safe.
 
+    Libraries recognize a pool by its class, so this derives from that one, and replaces all of its methods.
+
     Args:
-        processes: maximum concurrent tasks; by default as many as the devices accept.
+        processes: concurrent tasks; by default as many as the devices have slots. More than that share the slots,
+            unless they reserve resources.
         initializer: called with `initargs` once per process, before its first task.
         maxtasksperchild: tasks after which a process is replaced.
         context: accepted for compatibility and ignored.
@@ -75,14 +79,31 @@ class Pool:
     def __exit__(self, *_: object) -> None:
         self.terminate()
 
-    def __reduce__(self) -> str:
-        raise NotImplementedError("a pool cannot be pickled, or sent to a task")
+    def __del__(self) -> None:
+        """Do nothing: a finalizer ends the calls, and the base class would look for its own processes."""
+
+    def __repr__(self) -> str:
+        return f"<meshwit.Pool, {'running' if self._is_running else 'closed'}>"
+
+    @cached_property
+    def size(self) -> int:
+        """How many calls run at a time: `processes`, or what the devices offer when this is first read.
+
+        Samplers divide their work by it. It can be assigned, which changes only what they read.
+        """
+        streams = self._executor._streams
+        return streams.count_processes(self._executor._needs) if self._is_running else streams.tasks_max or 1
+
+    @property
+    def _processes(self) -> int:
+        """Where libraries look for the size of the standard pool."""
+        return self.size
 
     def apply(self, func: Function, args: Iterable[Any] = (), kwds: Mapping[str, Any] | None = None) -> Any:
         """Run one call, and return its value."""
         return self.apply_async(func, args, kwds).get()
 
-    def apply_async(
+    def apply_async(  # type: ignore[override]
         self,
         func: Function,
         args: Iterable[Any] = (),
@@ -103,7 +124,7 @@ class Pool:
         """
         return self.starmap(func, zip(iterable), chunksize)
 
-    def map_async(
+    def map_async(  # type: ignore[override]
         self,
         func: Function,
         iterable: Iterable[Any],
@@ -119,7 +140,7 @@ class Pool:
         values: list[Any] = self.starmap_async(func, iterable, chunksize).get()
         return values
 
-    def starmap_async(
+    def starmap_async(  # type: ignore[override]
         self,
         func: Function,
         iterable: Iterable[Iterable[Any]],
@@ -139,11 +160,15 @@ class Pool:
             self._submit(result, series if size == 1 else self._begin_series(func, size), first, chunks, size)
         return result
 
-    def imap(self, func: Function, iterable: Iterable[Any], chunksize: int = 1) -> IMapIterator:
+    def imap(  # type: ignore[override]
+        self, func: Function, iterable: Iterable[Any], chunksize: int = 1
+    ) -> IMapIterator:
         """Yield the values in order. A thread reads the items, whether or not the values are consumed."""
         return self._start_iterator(IMapIterator(self, is_ordered=True), func, iterable, chunksize)
 
-    def imap_unordered(self, func: Function, iterable: Iterable[Any], chunksize: int = 1) -> IMapIterator:
+    def imap_unordered(  # type: ignore[override]
+        self, func: Function, iterable: Iterable[Any], chunksize: int = 1
+    ) -> IMapIterator:
         """Run an `imap` whose values come in the order in which their tasks end."""
         return self._start_iterator(IMapIterator(self, is_ordered=False), func, iterable, chunksize)
 
