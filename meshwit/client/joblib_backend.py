@@ -7,10 +7,11 @@ dependency of meshwit.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import operator
+from collections.abc import Callable, Iterable
 from concurrent.futures import Future
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from joblib import register_parallel_backend
 from joblib._parallel_backends import FallbackToBackend
@@ -23,6 +24,14 @@ from meshwit.pycall.function_calls import dumps_with_files
 from meshwit.pycall.pickling.call_pickles import pickled
 from meshwit.pycall.pickling_errors import annotate_pickling_error
 from meshwit.requirements.resources import NamedResources
+
+
+class _ProcessOptions(NamedTuple):
+    """The keywords of `Parallel` and `parallel_config` that joblib's process backends give to their pools."""
+
+    initializer: Callable[..., object] | None = None
+    initargs: Iterable[Any] = ()
+    maxtasksperchild: int | None = None
 
 
 def call(batch: Callable[[], Any]) -> Any:
@@ -38,7 +47,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         requires, cores, memory, gpus, gpu_memory, resources: of each call, see `Executor.options`.
             `cores` defaults to `inner_max_num_threads`.
         nesting_level: depth of this backend inside others, as joblib counts it.
-        more: options of joblib.
+        more: options of joblib, including `initializer`, `initargs` and `maxtasksperchild`.
     """
 
     supports_retrieve_callback = True
@@ -46,6 +55,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
     uses_threads = False
     supports_sharedmem = False
     default_n_jobs = -1
+    """Released programs count on this. `parallel_config("meshwit", n_jobs=1)` gives the default of other backends."""
 
     def __init__(
         self,
@@ -60,6 +70,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         nesting_level: int | None = None,
         **more: Any,
     ) -> None:
+        self._given = {name: more.pop(name) for name in _ProcessOptions._fields if name in more}
         super().__init__(nesting_level=nesting_level, **more)
         self._open = partial(
             Executor, here=here, requires=requires, memory=memory, gpus=gpus, gpu_memory=gpu_memory, resources=resources
@@ -67,7 +78,11 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         self._cores = cores
         self._needs_peer = bool(requires or gpus or gpu_memory or resources)
         self._tasks_max: int | None = None
-        self._executor: Executor | None = None
+        self._options = _ProcessOptions(**self._given)
+        self._workers: Executor | None = None
+        """Named as in joblib's own backends, where its tests look for it."""
+        self._initialized: Executor | None = None
+        """The latest executor whose processes have run the present initializer."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Calls carry their backend for nested parallelism; nested calls run one after another on their peer."""
@@ -85,22 +100,28 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
             return n_jobs
         return 1 if n_jobs is None else max(1, self._ensure_executor().slots + 1 + n_jobs)
 
-    def configure(self, n_jobs: int = 1, parallel: Any = None, **_: Any) -> int:
-        """Prepare for one `Parallel`."""
+    def configure(self, n_jobs: int = 1, parallel: Any = None, **keywords: Any) -> int:
+        """Prepare for one `Parallel`, whose keywords override those of the backend."""
         if is_in_task():
             raise FallbackToBackend(self.get_nested_backend()[0])
+        if n_jobs == 1 and not self._needs_peer:  # this must cost nothing, and leave the state of other loops alone
+            raise FallbackToBackend(SequentialBackend(nesting_level=self.nesting_level))
         self.parallel = parallel
+        given = self._given | {name: keywords[name] for name in _ProcessOptions._fields if name in keywords}
+        if not all(map(operator.is_, options := _ProcessOptions(**given), self._options)):
+            self._release()
+            self._options, self._initialized = options, None
         tasks_max = None if n_jobs == -1 else self._concurrency(n_jobs)
         if tasks_max != self._tasks_max:
-            self.terminate()
+            self._release()
             self._tasks_max = tasks_max
         self._ensure_executor()
         return self.effective_n_jobs(n_jobs)
 
     def start_call(self) -> None:
         """Begin a call with empty caches; a `with Parallel()` block makes several."""
-        if self._executor is not None and self._executor._streams.is_used:
-            self.terminate()
+        if self._workers is not None and self._workers._streams.is_used:
+            self._release()
         self._ensure_executor()
 
     def submit(self, func: Callable[[], Any], callback: Callable[[Any], Any] | None = None) -> Future[Any]:
@@ -124,27 +145,38 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
 
     def abort_everything(self, ensure_ready: bool = True) -> None:
         """End all running calls."""
-        if self._executor is not None:
-            self._executor.cancel()
-            self._executor = None
+        if self._workers is not None:
+            self._workers.cancel()
+            self._workers = self._initialized = None
         if ensure_ready:
             self._ensure_executor()
 
     def terminate(self) -> None:
-        """End the executor: the `Parallel` is over."""
-        if self._executor is not None:
-            self._executor.shutdown(wait=False)
-            self._executor = None
+        """End the executor: the `Parallel` is over, and the calls of the next one may take much longer."""
+        self._release()
+        self.reset_batch_stats()
 
     def get_nested_backend(self) -> tuple[Any, int]:
         """Parallel calls inside a call run one after another, since all slots are busy with calls already."""
         return SequentialBackend(nesting_level=(self.nesting_level or 0) + 1), 1
 
     def _ensure_executor(self) -> Executor:
-        if self._executor is None:
+        if self._workers is None:
+            initializer, initargs, per_process = self._options
             cores = self._cores or self.inner_max_num_threads or 0
-            self._executor = self._open(self._tasks_max, cores=cores)._reuse_processes()
-        return self._executor
+            made = self._open(
+                self._tasks_max, None, initializer, tuple(initargs), max_tasks_per_child=per_process, cores=cores
+            )
+            if initializer is None and per_process is None:
+                self._workers = made._reuse_processes()
+            else:  # the effects of an initializer must not reach other loops
+                self._workers = self._initialized = made._continue_from(self._initialized or made)
+        return self._workers
+
+    def _release(self) -> None:
+        if self._workers is not None:
+            self._workers.shutdown(wait=False)
+            self._workers = None
 
 
 register_parallel_backend("meshwit", MeshwitBackend)

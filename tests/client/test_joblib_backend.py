@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 import re
 import subprocess
@@ -13,13 +14,16 @@ from pathlib import Path
 import joblib
 import numpy
 import pytest
+from sklearn.compose import make_column_transformer
 from sklearn.datasets import make_regression
 from sklearn.linear_model import Ridge
 from sklearn.model_selection import GridSearchCV
+from sklearn.preprocessing import FunctionTransformer
 
 import meshwit
 from meshwit.client import session as client
 from tests import importable
+from tests.selection import skip_as_not_applicable
 
 pytestmark = pytest.mark.also_in("lowest")
 
@@ -108,35 +112,81 @@ def test_there_are_as_many_jobs_as_slots():
         assert joblib.effective_n_jobs(3) == 3
 
 
+def test_n_jobs_of_the_block_decides_for_loops_that_state_none():
+    def find_processes(**options):
+        return set(joblib.Parallel(**options)(joblib.delayed(os.getpid)() for _ in range(2)))
+
+    with joblib.parallel_config("meshwit"):
+        assert os.getpid() not in find_processes()
+    with joblib.parallel_config("meshwit", n_jobs=1):
+        assert find_processes() == {os.getpid()}
+        assert os.getpid() not in find_processes(n_jobs=-1)
+
+
+def test_steps_of_scikit_learn_that_ask_for_no_parallelism_can_stay_in_the_process():
+    step = FunctionTransformer(lambda column: column * 0 + os.getpid())
+    columns = make_column_transformer((step, [0]), (step, [1]))
+    with joblib.parallel_config("meshwit", n_jobs=1):
+        assert columns.fit_transform(numpy.ones((1, 2))).tolist() == [[os.getpid()] * 2]
+
+
+def test_interrupt_in_a_call_is_raised_as_one():
+    def interrupt():
+        raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        joblib.Parallel(2, "meshwit")([joblib.delayed(interrupt)()])
+
+
+def count_start(name):
+    sys.starts = [*getattr(sys, "starts", []), name]
+
+
+def read_starts(parallel):
+    """The processes of a loop, each with the initializers that it has run."""
+    read = joblib.delayed(lambda: (os.getpid(), *getattr(sys, "starts", ())))
+    return set(parallel(read() for _ in range(4)))
+
+
+def test_initializer_of_a_block_runs_once_in_each_process_and_nowhere_else():
+    with joblib.parallel_config("meshwit", n_jobs=2, initializer=count_start, initargs=["a"]):
+        found = set().union(*(read_starts(joblib.Parallel()) for _ in range(3)))
+    assert len(found) <= 2 and {each[1:] for each in found} == {("a",)}
+    assert {each[1:] for each in read_starts(joblib.Parallel(2, "meshwit"))} == {()}
+
+
+def test_options_of_a_loop_override_those_of_its_block():
+    if "backend_kwargs" not in inspect.signature(joblib.Parallel).parameters:
+        skip_as_not_applicable("`Parallel` takes options for its backend since joblib 1.5")
+    with joblib.parallel_config("meshwit", n_jobs=2, initializer=count_start, initargs=["a"]):
+        assert len(found := read_starts(joblib.Parallel(batch_size=1, initargs=["b"], maxtasksperchild=1))) == 4
+        assert {each[1:] for each in found} == {("b",)}
+        assert {each[1:] for each in read_starts(joblib.Parallel())} == {("a",)}
+
+
+def test_batch_size_lasts_for_one_parallel_block():
+    with joblib.parallel_config("meshwit", n_jobs=2) as config:
+        backend = config["backend"]
+        with joblib.Parallel() as parallel:
+            backend.batch_completed(1, 1e-6)
+            assert backend.compute_batch_size() == 2
+            parallel([joblib.delayed(int)()])
+            backend.start_call()
+            assert backend._effective_batch_size > 1
+        assert backend.compute_batch_size() == 1
+
+
 @pytest.mark.long
 def test_joblib_suite_passes(tmp_path):
-    """Left out: processes of other backends that are asked for this one by name, and would have to register it."""
+    """`joblib_plugin` selects the tests, and lists those that must fail."""
+    options = "-q", "-p", "tests.client.joblib_plugin", "-p", "no:cacheprovider", "-W", "ignore", "-c", os.devnull
     done = subprocess.run(
-        [
-            sys.executable,
-            "-m",
-            "pytest",
-            "-q",
-            "-p",
-            "tests.client.joblib_plugin",
-            "-p",
-            "no:cacheprovider",
-            "-W",
-            "ignore",
-            "-c",
-            os.devnull,
-            "--rootdir",
-            str(tmp_path),
-            "--pyargs",
-            "joblib.test.test_parallel",
-            "-k",
-            "meshwit and not loky-meshwit and not multiprocessing-meshwit and not back_compat_backend-meshwit",
-        ],
+        [sys.executable, "-m", "pytest", *options, "--rootdir", tmp_path, "--pyargs", "joblib.test.test_parallel"],
         cwd=ROOT,
         env={**os.environ, "MESHWIT_HOME": str(tmp_path / "home"), "XDG_CACHE_HOME": str(tmp_path / "cache")},
         capture_output=True,
         text=True,
-        timeout=300,
+        timeout=600,
     )
     assert done.returncode == 0, done.stdout[-4000:]
-    assert int(re.search(r"(\d+) passed", done.stdout)[1]) > 70
+    assert int(re.search(r"(\d+) passed", done.stdout)[1]) > 130
