@@ -57,6 +57,8 @@ OTHER_SOURCES = {
     "pwsh": "conda-forge has it as powershell",
     "torch": "pip install torch",
     "snakemake": "pip install snakemake",
+    "nautilus": "pip install nautilus-sampler",
+    **{name: f"pip install {name}" for name in ("adaptive", "deap", "dynesty", "emcee")},
 }
 """What to do for the words that have no such package."""
 REASONS_SHOWN_MAX = 5
