@@ -47,4 +47,3 @@ def test_program_prints_the_same_as_with_the_standard_pool(run, program, place):
     line = IMPORTS[place].format(standard=standard, ours=standard.removeprefix("ProcessPool"))
     expected, found = run(source), run(STANDARD_IMPORT.sub(line, source))
     assert found.stdout == expected.stdout != ""
-    assert found.stderr == expected.stderr

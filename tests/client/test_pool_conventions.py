@@ -136,6 +136,12 @@ def test_as_many_processes_run_as_asked_and_are_numbered_from_one(tmp_path, make
     assert found == [((number,), f"MeshwitProcess-{number}") for number in range(1, size + 1)]
 
 
+def test_device_that_cannot_bear_that_many_processes_says_so(capsys):
+    with meshwit.Executor(10**7) as executor:
+        assert executor.submit(abs, -1).result() == 1
+    assert capsys.readouterr().err.count("calls at a time") == 1
+
+
 def test_replacement_gets_the_number_of_the_process_that_has_ended():
     with meshwit.Pool(1, maxtasksperchild=1) as pool:
         found = pool.map(lambda _: (os.getpid(), multiprocessing.current_process()._identity), range(3))

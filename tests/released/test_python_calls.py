@@ -50,6 +50,12 @@ with meshwit.Executor(requires=f'peer == "{worker}"') as executor:
         array = numpy.memmap("array", "u1", "w+", shape=3)
         executor.submit(fill, array).result()
         assert list(array) == [7, 7, 7]
+if hasattr(executor, "kill_workers"):
+    logging.getLogger("meshwit").addFilter(lambda record: warned.append(record.getMessage()))
+    warned = []
+    with meshwit.Executor(3, requires=f'peer == "{worker}"') as executor:
+        assert list(executor.map(abs, [-1, -2, -3])) == [1, 2, 3]
+    assert any("fewer than 3 calls" in each for each in warned), warned
 if worker != device:
     pathlib.Path("note").write_text("at home")
     assert set(meshwit.map(lambda _: pathlib.Path("note").read_text(), range(50))) == {"at home"}
