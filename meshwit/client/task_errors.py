@@ -76,10 +76,10 @@ def exception_of(reason: BaseException | None, lines: str) -> BaseException:
 
 def _derive_from_cause(error: TaskError, cause: BaseException) -> TaskError:
     """Return an error that handlers of its cause catch too, such as those of `KeyboardInterrupt`."""
-    with contextlib.suppress(Exception):  # some classes cannot be combined, or created without their arguments
+    with contextlib.suppress(Exception):  # some classes cannot be combined
         kind: type = type(cause)
-        derived = _combine_classes(kind)(error.message)
-        vars(derived).update(vars(cause))
+        derived = TaskError.__new__(_combine_classes(kind))  # the constructor of the cause needs its own arguments
+        vars(derived).update(vars(error) | vars(cause))
         derived.args, derived.__cause__ = cause.args, cause
         return derived
     return error
