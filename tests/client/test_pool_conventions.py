@@ -113,7 +113,7 @@ def test_class_derives_from_the_standard_one_and_inherits_no_method(ours, standa
 @pytest.mark.parametrize(("options", "size"), [({}, SLOTS), ({"processes": 7}, 7), ({"cores": 2}, 1)])
 def test_size_is_where_libraries_look_for_it(options, size):
     with meshwit.Pool(**options) as pool:
-        assert (pool._processes, pool.size) == (size, size)
+        assert pool._processes == len(pool._pool) == pool.size == size
     assert pool.size == size and "closed" in repr(pool)
 
 
@@ -234,7 +234,7 @@ def test_error_for_an_object_of_the_fork_context_says_what_to_type(name, argumen
 def test_error_for_a_lock_outside_of_initargs_says_where_it_belongs(pool):
     with pytest.raises(RuntimeError) as caught:
         pool.apply(id, [multiprocessing.get_context("spawn").Lock()])
-    assert "pass it in `initargs`" in caught.value.__notes__[0]
+    assert "pass it in `initargs`" in caught.value.__notes__[-1]
 
 
 # --- exceptions that are no `Exception` -------------------------------------------------------------------------------

@@ -99,6 +99,11 @@ class Pool(multiprocessing.pool.Pool):
         """Where libraries look for the size of the standard pool."""
         return self.size
 
+    @property
+    def _pool(self) -> range:
+        """Others, such as Dask, count the standard pool's processes. Ours are not children of this one."""
+        return range(self.size)
+
     def apply(self, func: Function, args: Iterable[Any] = (), kwds: Mapping[str, Any] | None = None) -> Any:
         """Run one call, and return its value."""
         return self.apply_async(func, args, kwds).get()
