@@ -42,11 +42,20 @@ with meshwit.Executor(requires=f'peer == "{worker}"') as executor:
     large = executor.submit(lambda array: numpy.add(array, 1, out=array), numpy.ones(500_000)).result()
     assert (large == 2).all() and large.flags.writeable
     assert any("call_all" in each for each in executor.map(caller_name, range(5000))), "no call was grouped"
+    if hasattr(executor, "kill_workers"):  # only today's callers can send an object that holds a pool
+        held = Box([3, executor, executor.map])
+        assert executor.submit(lambda: held.value[0]).result() == 3
     if worker == device:
         assert any("_answer" in executor.submit(caller_name).result() for _ in range(5000)), "no call was direct"
         array = numpy.memmap("array", "u1", "w+", shape=3)
         executor.submit(fill, array).result()
         assert list(array) == [7, 7, 7]
+if hasattr(executor, "kill_workers"):
+    logging.getLogger("meshwit").addFilter(lambda record: warned.append(record.getMessage()))
+    warned = []
+    with meshwit.Executor(3, requires=f'peer == "{worker}"') as executor:
+        assert list(executor.map(abs, [-1, -2, -3])) == [1, 2, 3]
+    assert any("fewer than 3 calls" in each for each in warned), warned
 if worker != device:
     pathlib.Path("note").write_text("at home")
     assert set(meshwit.map(lambda _: pathlib.Path("note").read_text(), range(50))) == {"at home"}
