@@ -181,7 +181,8 @@ def is_mere_place(real: Path, folder: Path) -> bool:
 
     That holds for the folders above its own and the temporary ones, as in `cd ..` or `sort -T /tmp`.
     """
-    return folder.is_relative_to(real) or any(real == place.resolve() for place in SYSTEM.temporary_folders())
+    temporary = (Path("/tmp"), *SYSTEM.temporary_folders())  # the first stays one if `TMPDIR` names another
+    return folder.is_relative_to(real) or any(real == place.resolve() for place in temporary)
 
 
 def is_setting(path: bytes) -> bool:

@@ -218,7 +218,9 @@ print(next(job.id for job in meshwit.jobs() if job.state == "running"))
 
 def has_amended_job(device):
     """Look at the device's own disk, since its peer would answer with the leader's copy of a job."""
-    return subprocess.run(["grep", "-rqs", "is_late", device.home], check=False).returncode == 0
+    return (
+        subprocess.run(["grep", "-rqs", "--include=jobs.sqlite*", "is_late", device.home], check=False).returncode == 0
+    )
 
 
 @pytest.mark.parametrize("size", [10, 6 * 10**6], ids=["at once", "later"])
