@@ -42,6 +42,7 @@ from meshwit.peer.mesh import peer_records as topics
 from meshwit.peer.mesh.address_book import AddressBookFile
 from meshwit.peer.mesh.benchmark_service import BenchmarkService
 from meshwit.peer.mesh.directory_advertiser import WIDE, Advertiser, offers
+from meshwit.peer.mesh.doctor.disk_space import list_written_folders
 from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
 from meshwit.peer.mesh.job_announcements import JobNews
@@ -286,7 +287,7 @@ class PeerComponents:
             jobs.engine,
             self.benchmark_service,
             self.when,
-            DeviceEvents(self.notices, self.home.folder),
+            DeviceEvents(self.notices, list_written_folders(self.home.folder, jobs.engine.scratch.path.parent)),
             self.keeper.folder,
         )
         advertiser = Advertiser(self.me, self.directory, self.listening_addresses, self._offers)

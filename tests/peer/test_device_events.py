@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 
 from meshwit.model.ids import PeerId
+from meshwit.peer.mesh.doctor import disk_space
+from meshwit.peer.mesh.doctor.disk_space import list_written_folders
 from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind
 from meshwit.peer.mesh.owner_notices import Notices
 from meshwit.peer.monitors import device_alerts
@@ -27,7 +29,9 @@ class Owner:
         self.notices = Notices(
             PeerId("me"), lambda kind, text: self.reported.append(text), str, lambda: None, lambda *_: None, lambda: 0.0
         )
-        self.events = DeviceEvents(self.notices, folder, lambda: self.now[1], lambda: self.now[0])
+        self.events = DeviceEvents(
+            self.notices, list_written_folders(folder, folder / "scratch"), lambda: self.now[1], lambda: self.now[0]
+        )
 
     def later(self, clock_s: float, wall_s: float) -> list[str]:
         self.now = [self.now[0] + clock_s, self.now[1] + wall_s]
@@ -55,14 +59,15 @@ def test_address_change_is_reported(tmp_path):
 
 
 def test_full_disk_notice_lasts_until_freed(tmp_path, monkeypatch):
+    monkeypatch.setenv("MESHWIT_CACHE", str(tmp_path / "cache"))
     owner = Owner(tmp_path)
-    monkeypatch.setattr(device_alerts, "FULL_BYTES", 2**80)
+    monkeypatch.setattr(disk_space, "FULL_BYTES", 2**80)
     for _ in range(2):
-        asyncio.run(owner.events.check_disk())
-    assert len(owner.reported) == 1 and "remove files" in owner.reported[0]
-    assert [each.state for each in owner.notices.standing()] == ["fail"]
-    monkeypatch.setattr(device_alerts, "FULL_BYTES", 0)
-    asyncio.run(owner.events.check_disk())
+        asyncio.run(owner.events.check_disks())
+    assert len(owner.reported) == 1 and "remove files" in owner.reported[0] and "MESHWIT_SCRATCH" in owner.reported[0]
+    assert [each.state for each in owner.notices.standing()] == ["fail"] and owner.events.has_full_disk
+    monkeypatch.setattr(disk_space, "FULL_BYTES", 0)
+    asyncio.run(owner.events.check_disks())
     assert owner.notices.standing() == []
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import json
 import os
 import subprocess
 import sys
@@ -9,8 +11,9 @@ import sys
 import pytest
 
 from meshwit.peer.exec.shared_directory import sweep
-from tests.mesh.devices import ROOT
-from tests.netlab import require_netlab
+from tests.file_view.user_hosts import desk_of
+from tests.mesh.devices import ROOT, wait_for
+from tests.netlab import command, require_netlab
 from tests.programs.hosts import PATH
 
 
@@ -53,6 +56,49 @@ def test_the_read_only_files_of_a_crashed_peer_are_removed(tmp_path):
     assert list(tmp_path.iterdir())
     sweep(tmp_path)
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("variable", "fill"),
+    [
+        ("MESHWIT_SCRATCH", "cat /dev/zero > small/large"),
+        ("MESHWIT_SCRATCH", "cd small && seq 100 | xargs touch"),
+        ("MESHWIT_CACHE", "cat /dev/zero > small/large"),
+    ],
+    ids=["scratch", "no inodes", "cache"],
+)
+def test_doctor_names_a_full_disk_and_its_variable_without_a_peer(tmp_path, variable, fill):
+    require_netlab()
+    (tmp_path / "small").mkdir()
+    variables = {variable: str(tmp_path / "small"), "MESHWIT_HOME": str(tmp_path / "home"), "PYTHONPATH": str(ROOT)}
+    line = f"mount -t tmpfs -o size=4m,nr_inodes=50 none small; ({fill}); {sys.executable} -m meshwit doctor --json"
+    done = subprocess.run(
+        ["unshare", "--mount", "--net", "sh", "-c", line], env=os.environ | variables, cwd=tmp_path, capture_output=True
+    )
+    (finding,) = (each for each in json.loads(done.stdout)["findings"] if each["what"].startswith("disk"))
+    assert finding["what"] == f"disk: {tmp_path / 'small'} is full" and f"with {variable}, " in finding["do"]
+
+
+@pytest.mark.long
+def test_a_workers_full_scratch_disk_is_reported_there_and_by_its_caller():
+    def prepare(desk):
+        desk.devices[1].variables["MESHWIT_SCRATCH"] = str(small := desk.base / "small")
+        small.mkdir()
+        command("mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", str(small))
+        mounts.callback(command, "umount", "--lazy", str(small))
+
+    require_netlab()
+    with contextlib.ExitStack() as mounts, desk_of(2, prepare=prepare) as desk, mounts:
+        caller, worker = desk.devices
+        with pytest.raises(OSError, match="No space"):
+            (desk.base / "small/large").write_bytes(bytes(5_000_000))
+        assert f"disk: {desk.base / 'small'} is full" in (findings := worker.run("doctor").stdout)
+        assert "MESHWIT_SCRATCH" in findings
+        wait_for(lambda: "full disk" in caller.peers()["d1"]["note"], "the caller knows", caller, worker)
+        assert "disk: full on d1" in caller.run("doctor").stdout
+        (desk.base / "small/large").unlink()
+        wait_for(lambda: "full disk" not in caller.peers()["d1"]["note"], "the notice ends", caller, worker)
 
 
 @pytest.mark.long

@@ -44,7 +44,7 @@ def doctor(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Find out why devices do not see each other: multicast, firewall, interfaces, clocks, versions."""
+    """Find out why devices do not see each other: multicast, firewall, interfaces, clocks, versions, disks."""
     client = None
     with report_errors(as_json):
         running, silent = find_all(home)

@@ -40,6 +40,8 @@ def should_announce(announced: LoadProfile | None, now: LoadProfile, age_s: floa
         return True
     if age_s < SPACING_S:
         return False
+    if announced.has_full_disk != now.has_full_disk:
+        return True
     if (announced.free_slots, announced.jobs, bool(announced.resting), announced.plugged_in) != (
         now.free_slots,
         now.jobs,

@@ -82,6 +82,8 @@ class LoadProfile(msgspec.Struct, frozen=True):
     """Its clock reading in seconds since 1970; 0 if not reported."""
     load_known: bool = True
     """False if the system hides its CPU load; `busy_cores` is then 0."""
+    has_full_disk: bool = False
+    """A disk to which the peer or its tasks write is full."""
 
 
 class PendingProfile(msgspec.Struct, frozen=True):

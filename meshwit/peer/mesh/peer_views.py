@@ -17,6 +17,7 @@ from meshwit.plugins.builds import builds_differ
 from meshwit.plugins.packages import package_of
 
 UNLINKED: Final = "no connection: it gets no work from here"
+FULL_DISK: Final = "has a full disk"
 UNLINKED_AFTER_S: Final = 10.0
 """Grace period for a missing connection, to allow for startup or an address change."""
 STATE_ORDER: Final = ("alive", "suspect", "left", "dead")
@@ -157,6 +158,8 @@ def _note(one: KnownPeer, view: PeerView, own_version: str, own_controllers: Map
         notes.append(UNLINKED)
     if one.load is not None and one.load.resting and one.state in ("alive", "suspect"):
         notes.append(one.load.resting)
+    if one.load is not None and one.load.has_full_disk and one.state == "alive":
+        notes.append(FULL_DISK)
     if view.other_builds:
         notes.append(f"{OTHER_BUILD} {', '.join(view.other_builds[:3])}")
     if view.version and own_version and view.version != own_version:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
-import shutil
 import socket
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -17,18 +16,16 @@ from typing import Final
 
 from meshwit.peer.control.api import Finding
 from meshwit.peer.mesh.clock_skew import ClockDifferences, format_duration
+from meshwit.peer.mesh.doctor.disk_space import describe_full_disk, group_full_folders, lacks_room
 from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind, reachable_addresses
 from meshwit.peer.mesh.owner_notices import Notices
 from meshwit.system import SYSTEM
-from meshwit.system.full_disk import FullDisk, full_disk
 
 SLEPT_S: Final = 6.0
 """A longer gap between the one-second polls means the device slept."""
 STEPPED_S: Final = 60.0
 """Smaller clock corrections are routine and not reported."""
 NAMES_SHOWN_MAX: Final = 4
-FULL_BYTES: Final = 1_000_000
-"""A disk with less room is full: the records of a job do not fit any more."""
 
 
 class DeviceEvents:
@@ -36,7 +33,7 @@ class DeviceEvents:
 
     Args:
         notices: receives the reports.
-        folder: this peer's folder, whose disk is watched.
+        folders: those of `list_written_folders`, whose disks are watched.
         wall: Unix time.
         clock: as `SYSTEM.uptime_s`.
     """
@@ -44,18 +41,23 @@ class DeviceEvents:
     def __init__(
         self,
         notices: Notices,
-        folder: Path,
+        folders: Mapping[Path, str],
         wall: Callable[[], float] = time.time,
         clock: Callable[[], float] = SYSTEM.uptime_s,
     ) -> None:
         self._notices = notices
-        self._folder = folder
+        self._folders = folders
         self._wall = wall
         self._clock = clock
         self._looked_at = clock(), wall()
         self._clocks = ClockDifferences()
         self._host: str | None = None
-        self._full: FullDisk | None = None
+        self._full: dict[tuple[Path, ...], Finding] = {}
+
+    @property
+    def has_full_disk(self) -> bool:
+        """Whether `check_disks` has found one the last time."""
+        return bool(self._full)
 
     def check_sleep(self) -> None:
         """Distinguish sleep from a clock change: both make the wall clock jump."""
@@ -110,17 +112,15 @@ class DeviceEvents:
             else None,
         )
 
-    async def check_disk(self) -> None:
-        """Report a full disk."""
-        self._full = await asyncio.to_thread(self._full_disk)
-        self._notices.set_notice("disk", Finding(state="fail", **self._full._asdict()) if self._full else None)
-
-    def _full_disk(self) -> FullDisk | None:
-        try:
-            is_full = shutil.disk_usage(self._folder).free < FULL_BYTES
-        except OSError:
-            return None
-        return (self._full or full_disk(self._folder)) if is_full else None
+    async def check_disks(self) -> None:
+        """Report the disks that are full."""
+        groups = await asyncio.to_thread(group_full_folders, self._folders, lacks_room)
+        earlier, self._full = self._full, {}
+        for group in groups:
+            folders = tuple(group)
+            self._full[folders] = earlier.get(folders) or await asyncio.to_thread(describe_full_disk, group)
+        for folders in earlier.keys() | self._full.keys():
+            self._notices.set_notice(f"disk {folders}", self._full.get(folders))
 
     def _report(self, kind: str, text: str) -> None:
         self._notices.add_local_event(kind, text, _format_time(self._wall()))

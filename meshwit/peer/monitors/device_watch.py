@@ -141,7 +141,7 @@ class DeviceWatch:
         while True:
             self._check_load(await asyncio.to_thread(probe_load))  # each system call waits for busy threads
             self._check_members()
-            await self._events.check_disk()
+            await self._events.check_disks()
             await self._sleep_until_next_check()
             if time.monotonic() < compared_at + PACKAGES_EVERY_S:
                 continue
@@ -222,6 +222,7 @@ class DeviceWatch:
             resting=resting,
             clock=time.time(),
             load_known=load.load_known,
+            has_full_disk=self._events.has_full_disk,
         )
         self._contact.publish_load(found, asyncio.get_running_loop().time())
 

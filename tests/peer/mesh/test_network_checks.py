@@ -19,6 +19,7 @@ from meshwit.peer.mesh.doctor.diagnosis import CLOCK_MIN_S, DialOutcome, Observa
 from meshwit.peer.mesh.doctor.network_checks import diagnose, observe
 from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
+from meshwit.peer.mesh.peer_views import FULL_DISK
 from tests.netlab import Netlab, load_filters, require_netlab
 from tests.selection import skip_as_not_applicable
 
@@ -54,6 +55,13 @@ def seen(dialled: DialOutcome, mesh: str = OWN) -> tuple[SightedPeer, ...]:
 
 def problems(observed: Observations) -> list[Finding]:
     return [each for each in diagnose_network(observed) if each.state != "ok"]
+
+
+def test_a_full_disk_is_reported_once_and_so_is_that_of_a_member():
+    full = Finding(state="fail", what="disk: /tmp is full")
+    assert problems(changed(full_disks=(full,), notices=(full,))) == problems(changed(full_disks=(full,))) == [full]
+    (finding,) = problems(changed(peers=(PeerView(name="den", note=FULL_DISK), PeerView(name="attic"))))
+    assert finding.what == "disk: full on den" and "MESHWIT_SCRATCH" in finding.do
 
 
 def test_healthy_device_has_no_hints():

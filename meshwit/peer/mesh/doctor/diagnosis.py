@@ -16,6 +16,7 @@ from meshwit.peer.control.views import NetworkView, PeerView, check_builds
 from meshwit.peer.mesh.address_book import DEFAULT_PORT
 from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind, reachable_addresses
 from meshwit.peer.mesh.lan.sightings import Sighting
+from meshwit.peer.mesh.peer_views import FULL_DISK
 from meshwit.peer.transport.addresses import Address, format_address
 from meshwit.peer.transport.nat.doctor_findings import describe_links, diagnose_reach
 
@@ -71,7 +72,7 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
         versions: of the members, by name.
         home: the configuration folder.
         home_fault: the reason why that folder cannot be written.
-        disk: the finding that its disk is full; None if it is not.
+        full_disks: the findings about the disks to which a peer and its tasks write.
         open_keys: key files that other users can read.
         profile_faults: other errors in keys and memberships, each with its remedy.
         notices: problems that the running peer has reported.
@@ -102,7 +103,7 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
     versions: dict[str, str] = {}
     home: str = ""
     home_fault: str = ""
-    disk: Finding | None = None
+    full_disks: tuple[Finding, ...] = ()
     open_keys: tuple[str, ...] = ()
     profile_faults: tuple[tuple[str, str], ...] = ()
     notices: tuple[Finding, ...] = ()
@@ -116,6 +117,7 @@ def diagnose_network(observed: Observations) -> list[Finding]:
         *observed.notices,
         *_check_peer(observed),
         *_check_home(observed),
+        *_check_disks(observed),
         *observed.restrictions,
         *_check_interfaces(observed),
         *_check_multicast(observed),
@@ -177,8 +179,6 @@ def _check_home(observed: Observations) -> Iterator[Finding]:
             why=observed.home_fault,
             do="give the folder to this user, or name another one in MESHWIT_HOME",
         )
-    if observed.disk is not None and observed.disk not in observed.notices:
-        yield observed.disk
     for path in observed.open_keys:
         yield Finding(
             state="fail",
@@ -188,8 +188,20 @@ def _check_home(observed: Observations) -> Iterator[Finding]:
         )
     for what, do in observed.profile_faults:
         yield Finding(state="fail", what=f"configuration: {what}", why="no peer can start with it", do=do)
-    if not (observed.home_fault or observed.disk or observed.open_keys or observed.profile_faults):
+    if not (observed.home_fault or observed.full_disks or observed.open_keys or observed.profile_faults):
         yield Finding(what=f"configuration: {observed.home} is private and writable")
+
+
+def _check_disks(observed: Observations) -> Iterator[Finding]:
+    reported = {notice.what for notice in observed.notices}
+    yield from (finding for finding in observed.full_disks if finding.what not in reported)
+    if names := [peer.name for peer in observed.peers if FULL_DISK in peer.note]:
+        yield Finding(
+            state="warn",
+            what=f"disk: full on {', '.join(names)}",
+            why="tasks that write there fail or are repeated",
+            do="run `meshwit doctor` there: it names the disk, and whether MESHWIT_SCRATCH can replace it",
+        )
 
 
 def _check_interfaces(observed: Observations) -> Iterator[Finding]:

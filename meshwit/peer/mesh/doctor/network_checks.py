@@ -19,8 +19,15 @@ import meshwit
 from meshwit.model.ids import MeshId
 from meshwit.peer.control.api import Finding, MeshView, PeerView
 from meshwit.peer.exec.dedicated.sandbox import find_sandbox
+from meshwit.peer.exec.shared_directory import SCRATCH_VARIABLE, scratch_root
 from meshwit.peer.mesh.address_book import DEFAULT_PORT, AddressBookFile
 from meshwit.peer.mesh.doctor.diagnosis import DialOutcome, Observations, SightedPeer, diagnose_network
+from meshwit.peer.mesh.doctor.disk_space import (
+    describe_full_disk,
+    group_full_folders,
+    list_written_folders,
+    refuses_files,
+)
 from meshwit.peer.mesh.doctor.file_view_findings import diagnose_views
 from meshwit.peer.mesh.lan.discovery import Discovery
 from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind, current_interfaces, ip_address, networks
@@ -34,7 +41,7 @@ from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.profile_store import read_membership
 from meshwit.requirements.allowed_functions import SANDBOX
 from meshwit.system import SYSTEM
-from meshwit.system.full_disk import full_disk, is_full
+from meshwit.system.full_disk import is_full
 from meshwit.system.home import ADDRESS_BOOK_FILE, default_folder
 from meshwit.system.sandbox.tiers import BUBBLEWRAP, apparmor_remedy
 from meshwit.workspace.file_view.availability import view_capabilities
@@ -42,7 +49,6 @@ from meshwit.workspace.file_view.availability import view_capabilities
 BROWSE_S: Final = 1.5
 DIAL_LIMIT_S: Final = 2.5
 LIMIT_S: Final = 5.0
-_TRIAL_BYTES: Final = 16 * 1024
 SEEN_MAX: Final = 16
 
 
@@ -124,7 +130,7 @@ async def observe(
     for task in late:
         task.cancel()
     await asyncio.gather(*work, return_exceptions=True)
-    fault, disk, newest, keys = await asyncio.to_thread(_inspect_home, folder)
+    fault, newest, keys = await asyncio.to_thread(_inspect_home, folder)
     stored = None if mesh else await asyncio.to_thread(_stored_membership, folder)
     own_id, own_name = (stored.mesh, stored.mesh_name) if stored else (mesh.id, mesh.name) if mesh else ("", "")
     me = mesh.me if mesh else PeerView()
@@ -153,7 +159,7 @@ async def observe(
         versions={each.name: each.version for each in others_known},
         home=str(folder),
         home_fault=fault,
-        disk=disk,
+        full_disks=tuple(await asyncio.to_thread(_find_full_disks, folder)),
         open_keys=tuple(keys),
         profile_faults=tuple(await asyncio.to_thread(_profile_errors, folder)),
         network=(mesh or MeshView()).network,
@@ -205,21 +211,26 @@ async def _dial_one(address: Address) -> DialOutcome:
     return DialOutcome.ANSWERED
 
 
-def _inspect_home(folder: Path) -> tuple[str, Finding | None, float, list[str]]:
-    """Inspect the folder: any write error, a full disk, the latest change, and keys readable by others."""
-    fault, disk = "", None
+def _find_full_disks(home: Path) -> list[Finding]:
+    try:
+        scratch = scratch_root()
+    except OSError as error:
+        what = f"disk: the folder in {SCRATCH_VARIABLE} cannot be made"
+        return [Finding(state="fail", what=what, why=str(error), do=f"correct {SCRATCH_VARIABLE}")]
+    return list(map(describe_full_disk, group_full_folders(list_written_folders(home, scratch), refuses_files)))
+
+
+def _inspect_home(folder: Path) -> tuple[str, float, list[str]]:
+    """Inspect the folder: any write error except a full disk, the latest change, and keys readable by others."""
+    fault = ""
     existing = next((each for each in (folder, *folder.parents) if each.exists()), folder)
     try:
         if existing == folder:
-            with tempfile.TemporaryFile(dir=folder) as file:
-                file.write(bytes(_TRIAL_BYTES))  # on a full disk files can be created, but not filled
-                file.flush()
+            tempfile.TemporaryFile(dir=folder).close()
         elif not os.access(existing, os.W_OK):
             fault = f"this user may not create it in {existing}"
     except OSError as error:
-        if is_full(error):
-            disk = Finding(state="fail", **full_disk(folder)._asdict())
-        else:
+        if not is_full(error):
             fault = error.strerror or str(error)
     newest, keys = 0.0, []
     with contextlib.suppress(OSError):
@@ -228,7 +239,7 @@ def _inspect_home(folder: Path) -> tuple[str, Finding | None, float, list[str]]:
             newest = max(newest, status.st_mtime)
             if path.name == KEY_FILE and SYSTEM.is_open_to_others(status):
                 keys.append(str(path))
-    return fault, disk, newest, keys
+    return fault, newest, keys
 
 
 def _stored_membership(folder: Path) -> Membership | None:
