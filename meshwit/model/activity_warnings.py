@@ -17,6 +17,8 @@ WARNINGS_MAX: Final = 50
 """Warnings kept for one task or inline call."""
 LOG_CODE: Final = "program-log"
 """Marks no warning, but a program's routine output. It goes to the job's log, and is not shown unasked."""
+LOST_CODE: Final = "device-lost"
+PARTIAL_CODE: Final = "file-unfinished"
 _CHARS_MAX: Final = 1000
 
 

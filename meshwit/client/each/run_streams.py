@@ -141,6 +141,7 @@ class RunStreams:
         copying: the other devices that may get runs but use no view, with the reasons, if the job offers one.
         systems: the `os` of each member, by name.
         unusable: the devices that were left out although the job allows them, with the reasons.
+        alert: receives the warnings that must be shown even if `warn` shows nothing, such as that of a lost device.
     """
 
     def __init__(
@@ -158,6 +159,7 @@ class RunStreams:
             raise PeerError(*NEEDS_PEER)
         self.store = BlobStore(user_folder())
         self.name, self.warn, self._placement = name, warn, placement
+        self.alert = warn
         self.title = (placement.queue.title if placement.queue else "") or name
         self._lock = threading.Lock()
         self._streams: dict[tuple[str, FileMeans, Resources, bool], Stream] = {}
@@ -452,13 +454,18 @@ class RunStreams:
             command=self._command,
             folder=display_path(os.fsencode(self.folder.folder)),
         )
-        on_event = (lambda _: None) if devices.endswith("home") else self._show
+        on_event = self._show_alert if devices.endswith("home") else self._show
         return remote_streams.open_stream(self.peer, asked, Codec([self.store.wire_type()]), on_event)
 
+    def _show_alert(self, event: StreamEvent) -> None:
+        if isinstance(event, Printed) and event.item is None and event.code:
+            self.alert(event.text.strip())
+
     def _show(self, event: StreamEvent) -> None:
+        self._show_alert(event)
         if isinstance(event, Borrowed):
             self.borrowed.note(event)
-        if isinstance(event, Printed) and event.item is None:
+        if isinstance(event, Printed) and event.item is None and not event.code:
             self.warn(f"{event.peer}: {event.text.strip()}" if event.peer else event.text.strip())
         if isinstance(event, PeersLeftOut):
             reasons = {name: reason for name, reason in event.peers.items() if name not in self._left_out}

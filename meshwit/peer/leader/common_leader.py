@@ -18,7 +18,7 @@ from meshwit.lang.argument_formatting import FRAME_LABELS
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import Path
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize
-from meshwit.model.activity_warnings import LOG_CODE, WARNINGS_MAX
+from meshwit.model.activity_warnings import LOG_CODE, LOST_CODE, WARNINGS_MAX
 from meshwit.model.ids import PeerId
 from meshwit.model.joined_output import split_streams
 from meshwit.model.time_account import TimeAccount
@@ -43,6 +43,8 @@ from meshwit.peer.sched.learning import NO_COSTS, TaskCosts
 from meshwit.peer.sched.peer_costs import Stall
 
 LATE_S = 0.5
+LOST_NAMED_MAX = 10
+"""A job names this many lost devices. A large mesh loses some all the time."""
 
 
 class Leader(abc.ABC):
@@ -95,6 +97,8 @@ class Leader(abc.ABC):
         self.items = ItemLog()
         self._dispatcher.on_open = lambda step: self.items.open(step, self.names, self.parameters.get(FRAME_LABELS, ""))
         self._dispatcher.on_close = self._close_step
+        self._dispatcher.on_lost = self._report_lost
+        self._reported_lost: set[PeerId] = set()
         self.verifier = ResultVerifier(self._dispatcher, self._effects, self.elapsed)
         for worker in workers:
             self._dispatcher.joined(worker, 0.0)
@@ -121,6 +125,12 @@ class Leader(abc.ABC):
             self._count_dropped([batch for batch in batches if batch.owner.peer == peer], now)
         self._dispatcher.left(peer, now)
         return self._advance(now)
+
+    def _report_lost(self, step: StepRun, peer: PeerId, now: float) -> None:
+        if peer not in self._reported_lost and len(self._reported_lost) < LOST_NAMED_MAX:
+            self._reported_lost.add(peer)
+            text, at = f"{self._name_of(peer)} was lost, so its unfinished tasks start again\n", self.elapsed(now)
+            self._notify(events.Printed(step.activity, None, -1, text, stderr=True, code=LOST_CODE, at=at))
 
     def search_ended(self, step: int, had_candidates: bool, now: float) -> list[Effect]:
         """Handle the result of `FindWorkers`."""

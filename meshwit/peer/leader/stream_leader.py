@@ -292,6 +292,7 @@ class StreamLeader(Leader):
         held = [item for item in self._committed if self._step.scheduler.assignments.is_held_by(item, peer)]
         if held and self.state is JobState.RUNNING:
             self._committed.difference_update(held)
+            self._reported_lost.add(peer)
             calls = count_text(len(held), "call")
             self._show(peer, f"was lost while the changes of {calls} were applied, so those may happen twice", now)
         return super().worker_left(peer, now)

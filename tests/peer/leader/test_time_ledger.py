@@ -219,6 +219,16 @@ def test_a_hanging_item_is_named_and_counts_as_a_repeat_when_its_device_is_lost(
     assert (times.devices[1].repeats_s, times.outside_s) == (50, 0)
 
 
+@pytest.mark.parametrize("has_finished", [False, True])
+def test_a_device_is_named_as_lost_only_if_it_had_a_task(has_finished):
+    job = start_two()
+    if has_finished:
+        job.ends(*job.holds("den"), at="den", seconds=3)
+    job.leaves("den")
+    named = [(event.code, event.text.partition(",")[0]) for event in job.works().events_of(events.Printed)]
+    assert named == ([] if has_finished else [("device-lost", "den was lost")])
+
+
 @pytest.mark.parametrize("seconds", [math.nan, math.inf, -5.0, 1e30])
 @pytest.mark.parametrize("is_program", [False, True])
 def test_absurd_durations_leave_a_valid_account(seconds, is_program):

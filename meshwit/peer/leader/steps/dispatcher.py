@@ -102,6 +102,8 @@ class Dispatcher:
         """Open single calls by the peer that has them."""
         self.on_open: Callable[[StepRun], None] = lambda _: None
         self.on_close: Callable[[StepRun], None] = lambda _: None
+        self.on_lost: Callable[[StepRun, PeerId, float], None] = lambda *_: None
+        """Called with the time when a member is lost while it runs items that will start again."""
         self.paused = False
         self.has_borrowed = False
         self.caller: CallerPresence | None = None
@@ -568,6 +570,8 @@ class Dispatcher:
                     faults, dropped = step.lost(effect, self.names.get(peer, peer), now)
                     if faults:
                         self._give_up(step, faults)
+                    elif peer not in step.lenders:  # those come and go, and an item's error names its device
+                        self.on_lost(step, peer, now)
                     further += dropped
                 case sched.StepDone():
                     pass  # the step counts its outcomes itself
