@@ -141,10 +141,14 @@ class RunningProgram:
         (file := private / "stdin").write_bytes(content)
         return file
 
-    def add_output(self, reply: RunReply, private: Path, roots: tuple[bytes, ...] | None = None) -> RunReply:
-        """Move its output into the reply, with the paths of the copy replaced; see `CopyPaths`. Raises OSError."""
+    def check_room(self, private: Path) -> None:
+        """Raise OSError if its files may have been cut short."""
         if shutil.disk_usage(private).free < FULL_BYTES:
             raise OSError(f"the disk of {self.host.scratch} is full")
+
+    def add_output(self, reply: RunReply, private: Path, roots: tuple[bytes, ...] | None = None) -> RunReply:
+        """Move its output into the reply, with the paths of the copy replaced; see `CopyPaths`. Raises OSError."""
+        self.check_room(private)
         for name in ("stdout", "stderr"):
             if (file := private / name).stat().st_size:
                 if roots and not replace_root(file, *roots):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import errno
 import os
@@ -10,7 +11,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -208,20 +209,20 @@ class _KeptView:
 
         reply = RunReply(device=program.host.name, proof=program.proof)
         if view.live:
-            view.live.route = _route_live_files(program, job, link)
+            view.live.route = _route_live_files(program, job, link, view.private)
         answered_s, use = view.measure_answering(), ProgramUse()
         with view.keep_leftovers(program.request.job):
-            try:
+            with _fail_on_error(view):
                 with self._meter.watch(view.launcher, view.list_servers()) as use:
                     reply = program.run(view.private, Path(os.fsdecode(job.caller.folder)), end_at_fault, view.launcher)
                 if fault := self._find_fault(program, reply, view, job):
                     view.fail(fault)
-                reply = program.add_output(reply, view.private)
-            except OSError as reason:
-                view.fail(ViewFault(ViewFaultKind.SERVING, f"could not run in its view: {reason.strerror or reason}"))
+                program.check_room(view.private)
             view.on_fault = lambda: None
             if view.live:
                 view.live.finish(has_succeeded=not reply.failure, has_processes=False)
+            with _fail_on_error(view):  # only now, since the live files may add a warning
+                reply = program.add_output(reply, view.private)
             remote = self._source if isinstance(self._source, RemoteFiles) else None
             # `finish` resets both.
             stalled_s, fetched_bytes = (remote.waits.stalled_s, remote.fetched_bytes) if remote else (0.0, 0)
@@ -359,13 +360,29 @@ def _choose_packer(program: RunningProgram, caller: CallerProfile) -> ContentPac
     return program.packer
 
 
-def _route_live_files(program: RunningProgram, job: _Job, link: PeerLink | None) -> LiveRoute:
+@contextlib.contextmanager
+def _fail_on_error(view: MountedView) -> Iterator[None]:
+    try:
+        yield
+    except OSError as reason:
+        view.fail(ViewFault(ViewFaultKind.SERVING, f"could not run in its view: {reason.strerror or reason}"))
+
+
+def _route_live_files(program: RunningProgram, job: _Job, link: PeerLink | None, private: Path) -> LiveRoute:
     live, store = program.request.live, program.host.store
     assert live is not None
-    if link is not None and job.caller.device != _HOME:
-        return LiveRoute(live, store, partial(link.send_live, live, os.getpid()), program.count_signals)
-    job.live_commits = job.live_commits or LiveCommits(job.caller.folder, store, live.job, live.title)
-    return LiveRoute(live, store, job.live_commits.commit, program.count_signals)
+    if link is not None:
+        send, report = partial(link.send_live, live, os.getpid()), partial(link.report_partial, live, os.getpid())
+        return LiveRoute(live, store, send, program.count_signals, report)
+    commits = job.live_commits = job.live_commits or LiveCommits(job.caller.folder, store, live.job, live.title)
+
+    def report_in_output(path: bytes) -> None:
+        """Without a peer, only the program's own streams reach the user while it runs."""
+        if warning := commits.describe_partial(path):
+            with (private / "stderr").open("ab") as stderr:
+                stderr.write(f"meshwit: {warning}\n".encode(errors="backslashreplace"))
+
+    return LiveRoute(live, store, commits.commit, program.count_signals, report_in_output)
 
 
 def _adapt(program: RunningProgram, job: _Job) -> RunningProgram:

@@ -139,6 +139,7 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
         possible_locks: paths by which it may have kept other programs away from its files.
         omitted: changes that the view took for tool state and could not send, each with the fault if it is data.
         live: these were sent while it ran, and are not validated.
+        partial: while it runs, a live path whose new text has begun to grow under another name.
     """
 
     folder: bytes = b""
@@ -151,6 +152,7 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
     possible_locks: set[bytes] = set()
     omitted: dict[bytes, ViewFault] = {}
     live: LivePaths | None = None
+    partial: bytes = b""
 
     def is_live(self, path: bytes) -> bool:
         """Return whether an absolute path is among the live ones."""

@@ -104,6 +104,39 @@ def test_open_text_grows_beside_the_version_that_it_will_replace(desk, both):
     assert both.files() == {"state": b"one\ntwo\n", "go": b""}
 
 
+@pytest.mark.parametrize("start", [f"meshwit exec {AWAY}", "meshwit exec --requires home", "each --here -N0"])
+@pytest.mark.parametrize(
+    ("code", "last"), [("1/0", b"division by zero\n"), ("print('no line end', end=''); exit(1)", b"no line end")]
+)
+def test_the_file_with_the_error_of_a_failed_task_is_named(desk, both, start, code, last):
+    fill(desk, both, {"c.log": b"ok\n", "fail.py": code.encode()})
+    done = both(f"{start} --live c.log 'python fail.py > c.log 2>&1' {'::: a' * ('each' in start)}", 1)
+    assert done.stderr.count("c.log is in c.log.partial") == 1, done.stderr
+    assert both.files()["c.log"] == b"ok\n" and both.files()["c.log.partial"].endswith(last)
+
+
+@pytest.mark.parametrize(
+    ("line", "source"),
+    [
+        ("sh job.sh", f"meshwit each --requires home --live a.log '(echo {{}}; {WAIT}) > a.log' ::: a"),
+        ("meshwit run job.wit", f'Job:Main() {{ Program.Run("(echo a; {WAIT}) > a.log", live: ["a.log"]); }}'),
+        (
+            "python job.py",
+            "import meshwit, os\npool = meshwit.Executor(requires='not home', live=['a.log'])\n"
+            f"pool.submit(os.system, '(echo a; {WAIT}) > a.log').result()",
+        ),
+    ],
+    ids=["each", "script", "call"],
+)
+def test_the_file_with_the_new_lines_is_named_while_the_task_runs(desk, both, line, source):
+    fill(desk, both, {"a.log": b"earlier\n", line.split()[-1]: source.encode()})
+    process = both.start(line)
+    assert any("a.log is in a.log.partial" in message for message in process.stderr)
+    assert both.files()["a.log.partial"] == b"a\n"
+    release(both, process)
+    assert both.files()["a.log"] == b"a\n" and "a.log.partial" not in both.files()
+
+
 SAVING = """
 import os, pathlib, time
 pathlib.Path("out/state").write_bytes(b"whole\\0")

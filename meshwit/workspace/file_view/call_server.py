@@ -120,7 +120,8 @@ class _CallServer:
         self.view = MountedView(link, shape, source, Path(python.scratch), caller.folder, publish, software)
         if self.view.live:
             live = LivePaths(python.live_paths)
-            self.view.live.route = LiveRoute(live, self._store, partial(self._link.send_live, live, worker))
+            send, report = partial(self._link.send_live, live, worker), partial(self._link.report_partial, live, worker)
+            self.view.live.route = LiveRoute(live, self._store, send, report_partial=report)
         if python.traces_inputs:
             self.view.on_connect = self._note_server
         # A process can have only one interceptor, and the forks of a template need theirs.

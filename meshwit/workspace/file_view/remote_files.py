@@ -113,6 +113,10 @@ class PeerLink:
         """Have the caller's device apply live files of the task that a worker process is running."""
         self.ask(CommitChanges(changes, TaskObservations(live=paths), process, is_interim=True, append_id=append_id))
 
+    def report_partial(self, paths: LivePaths, process: int, path: bytes) -> None:
+        """Have the caller told that the unfinished text of a live path is under another name."""
+        self.ask(CommitChanges({}, TaskObservations(live=paths, partial=path), process, is_interim=True))
+
     def _connect(self) -> tuple[socket.socket, BinaryIO]:
         if self._ends is None:
             connection = socket.create_connection(("127.0.0.1", self.access.port))

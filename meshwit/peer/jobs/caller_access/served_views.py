@@ -23,7 +23,9 @@ from meshwit.pycall.caller_context import name_call_journal
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.environments.loaded_files import unpack_loaded_files
+from meshwit.events import Printed
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import PARTIAL_CODE
 from meshwit.model.ids import PeerId
 from meshwit.peer.jobs.caller_access.folder_service import is_only_at
 from meshwit.peer.jobs.device_interface import JobDevice
@@ -304,6 +306,9 @@ class ServedViews:
         except (ViewFaultError, OSError):
             await asyncio.to_thread(discard_transient, query.changes, self._store)
             raise
+        if query.observations.partial and (warning := served.live_commits.describe_partial(query.observations.partial)):
+            at = job.leader.elapsed(asyncio.get_running_loop().time())
+            job.publish(Printed("live files", None, -1, f"{warning}\n", stderr=True, code=PARTIAL_CODE, at=at))
         return ViewAnswer()
 
     async def _commit(

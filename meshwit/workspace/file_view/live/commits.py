@@ -21,11 +21,15 @@ from meshwit.workspace.commits.validation import Attempt, Discard
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.file_view.call_commits import observe_now
 from meshwit.workspace.file_view.queries import ViewFaultError
+from meshwit.workspace.live_paths import PARTIAL_SUFFIX
 from meshwit.workspace.observations import TaskObservations, ViewFaultKind
+from meshwit.workspace.paths import display_path
 from meshwit.workspace.transient_contents import discard_transient
 
 APPEND_IDS_MAX: Final = 20_000
 """A job remembers this many appends. Each waits for the disk, so that covers far more than the pause before a retry."""
+PARTIALS_NAMED_MAX: Final = 3
+"""A job that is run again may have a log for each of its thousands of tasks."""
 
 
 class LiveCommits:
@@ -34,12 +38,25 @@ class LiveCommits:
     def __init__(self, folder: bytes, store: BlobSource, job: str, title: str) -> None:
         self._folder, self._store = folder, store
         self._applied: OrderedDict[bytes, None] = OrderedDict()
+        self._named_partials: set[bytes] = set()
         path = Path(os.fsdecode(folder))
         self._lock = lock_path(path, "live")
         self._destination = Destination(path, store, job, title)
         # The task will not send this version again, so it must survive a power cut once it is confirmed.
         self._destination.syncs_at_once = True
         self._merger = RecordMerger(journal_path(path, job))
+
+    def describe_partial(self, path: bytes) -> str:
+        """Return the warning that a path's new text is under another name; empty if the job has said that enough."""
+        if path in self._named_partials or len(self._named_partials) >= PARTIALS_NAMED_MAX:
+            return ""
+        self._named_partials.add(path)
+        name = TaskObservations(self._folder).shorten(path)
+        further = "; further such files are not named" * (len(self._named_partials) >= PARTIALS_NAMED_MAX)
+        return (
+            f"the new text of {display_path(name)} is in {display_path(name + PARTIAL_SUFFIX)}, "
+            f"because an unfinished file does not replace an earlier version{further}"
+        )
 
     def commit(self, changes: Entries, append_id: bytes = b"") -> None:
         """Apply changes to absolute paths in their order. Raises ViewFaultError and OSError.

@@ -7,6 +7,7 @@ Nothing says whether a file is a log or a checkpoint, so what is done to it deci
   so such a file stays unfinished unless its task succeeds. The view answers no request while it sends, which keeps a
   task from getting more than one checkpoint ahead of its caller.
 - **Unfinished text**, as in `program > log`, is sent line by line. It gets its own name only if that replaces nothing.
+  Otherwise the user is told where it is, since the name still shows the earlier version.
 - **A removal** waits for the next finished file, since a program may remove a checkpoint before it writes the next.
 """
 
@@ -52,12 +53,14 @@ class LiveRoute(NamedTuple):
     Attributes:
         send: acts as `LiveCommits.commit`. If it raises, the changes may or may not have been applied.
         count_signals: returns how many signals the caller has sent to the task.
+        report_partial: is called with a path once its unfinished text has arrived under another name.
     """
 
     paths: LivePaths
     store: BlobSource
     send: Callable[[Entries, bytes], object]
     count_signals: Callable[[], int] = lambda: 0
+    report_partial: Callable[[bytes], object] = lambda _: None
 
 
 class _Append(NamedTuple):
@@ -274,7 +277,7 @@ class LivePublisher:
             if not is_open and (has_succeeded or not file.is_broken):
                 finished.append(path)
         self._send_finished(finished, removes=has_succeeded or len(finished) == len(self._pending))
-        self._send_growth(time.monotonic())
+        self._send_growth(time.monotonic(), has_failed=not has_succeeded)
         for path in self._pending if has_succeeded else ():
             if self._files[path].node.size and not self._files[path].sent:
                 detail = f"did not close {display_path(path)}, which it opened for writing"
@@ -310,20 +313,23 @@ class LivePublisher:
         self._removed -= set(removed)
         self._with_partial -= obsolete
 
-    def _send_growth(self, begun_before: float) -> None:
-        """Send what has been added to the files that are unfinished."""
+    def _send_growth(self, begun_before: float, *, has_failed: bool = False) -> None:
+        """Send what has been added to the files that are unfinished. A failed task will not finish its last line."""
         for path in sorted(self._pending):
             file, node = self._files[path], self._files[path].node
             if self.route is None or file.is_finished:
                 continue
             if file.is_log or (file.target == path and 0 < node.appenders == node.writers):
                 target, stop = path, node.size
-            elif file.since <= begun_before and (stop := self._find_last_line_end(file)) > file.sent:
+            elif file.since <= begun_before and (stop := self._find_text_end(file, whole=has_failed)) > file.sent:
                 target = file.target or self._choose_name(path)
             else:
                 continue
             if stop > file.sent:
+                is_new_partial = target not in (path, file.target)
                 self._send_up_to(file, target, stop)
+                if is_new_partial and not self._layer.record.observed.fault:
+                    self.route.report_partial(path)
 
     def _send_up_to(self, file: _LiveFile, target: bytes, stop: int) -> None:
         """Give the caller the first `stop` bytes of one file, by appending if it has their beginning."""
@@ -338,15 +344,15 @@ class LivePublisher:
             self._send(self._describe(file, target, stop, packer), file.unconfirmed.id if file.unconfirmed else b"")
         file.target, file.sent, file.unconfirmed = target, stop, None
 
-    def _find_last_line_end(self, file: _LiveFile) -> int:
-        """Return how far the file can be sent as text. As for git and grep, text has no null bytes."""
+    def _find_text_end(self, file: _LiveFile, *, whole: bool) -> int:
+        """Return how far the file can be sent as text, in lines or `whole`. As for grep, text has no null bytes."""
         node, end = file.node, file.sent
         assert node.content is not None
         for offset in range(file.sent, node.size, _CHUNK_BYTES):
             chunk = node.content.read(self._layer.source, offset, min(_CHUNK_BYTES, node.size - offset))
             if b"\0" in chunk:
                 return file.sent
-            if length := max(chunk.rfind(b"\n"), chunk.rfind(b"\r")) + 1:
+            if length := len(chunk) if whole else max(chunk.rfind(b"\n"), chunk.rfind(b"\r")) + 1:
                 end = offset + length
         return end
 
