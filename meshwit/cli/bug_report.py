@@ -53,7 +53,7 @@ def collect_sections(
 def describe_job(job: str, placement: Sequence[str]) -> str:
     """Return a job's redacted explanation, followed by what its first attempts have read and written."""
     lines = [f"job {job}", *placement, *WastedWork(map(redact_attempt, read_attempts(job))).explain()]
-    for attempt in itertools.islice(read_attempts(job), ATTEMPTS_MAX):
+    for attempt in itertools.islice((each for each in read_attempts(job) if not each.note), ATTEMPTS_MAX):
         lines += ["", f"item {attempt.item}", *redact_attempt(attempt).describe()]
     return "\n".join(map(Redactor(os.environ).redact, lines))
 

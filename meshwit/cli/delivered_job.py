@@ -19,6 +19,7 @@ from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.job_placement import attach_on_mesh
 from meshwit.client.jobs.results import RETURNED
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import LOST_CODE
 from meshwit.model.delivery import JobKind
 from meshwit.model.display_text import sanitize
 from meshwit.outcome import JobState
@@ -41,8 +42,9 @@ def follow_delivered(
         return None
     if outcome.state is JobState.HELD:
         raise CommandError(f"{view.label} is held: {outcome.error and outcome.error.message}", code=ExitCode.FAILED)
-    for line in () if options.quiet else watching.borrowed.lines():
-        console.say(line)
+    losses = (note.text for note in watching.notes if note.code == LOST_CODE and note.at < view.elapsed_s)
+    for line in () if options.quiet else (*losses, *watching.borrowed.lines()):
+        console.say(sanitize(line))
     job = write_results(client, view, options.given_out, fetches=fetches, quiet=options.quiet)
     if options.given_out is not None:
         accept_as_delivered(client, view, quiet=options.quiet)
@@ -94,10 +96,10 @@ def write_results(client: ControlClient, view: JobView, out: Path | None, *, fet
             job.rewind()
         if job.is_home and destination and is_destination:
             deliver_home(job)
-            note = f"its files are in {destination}"
+            note = "" if out is not None or _is_current(destination) else f"its files are in {destination}"
         elif out is not None or (fetches and job.terms.manifest is None):
             find_delivery(job.terms.kind).deliver(job, out or Path())
-            note = f"its files are in {out}" if job.terms.manifest is not None else ""
+            note = ""
         else:
             note = destination and f"its files go to {destination} on {view.submitter}; --out FOLDER writes them here"
     except OSError as reason:
@@ -105,3 +107,7 @@ def write_results(client: ControlClient, view: JobView, out: Path | None, *, fet
     if note and not quiet:
         console.say(sanitize(note))
     return job
+
+
+def _is_current(folder: str) -> bool:
+    return os.path.isdir(folder) and os.path.samefile(folder, os.curdir)

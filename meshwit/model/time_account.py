@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Annotated, Final, TypeAlias
 
@@ -13,11 +14,12 @@ from meshwit.model.durations import format_duration
 SECONDS_MAX: Final = 1e12
 Seconds: TypeAlias = Annotated[float, msgspec.Meta(ge=0, le=SECONDS_MAX)]
 SUMMARY_MIN_S: Final = 2.0
-"""A shorter job gets no closing line, since its figures would be mostly noise."""
+"""A shorter job gets no summary, since its figures would be mostly noise."""
 LOSS_SHARE_MIN: Final = 0.05
 """A loss that is a smaller share of the job's time is not worth naming."""
 HELPED_SHARE_MAX: Final = 0.9
 """The mesh has helped if a job took less than this share of the estimate. If higher, the estimate's error decides."""
+NO_HELP: Final = ", so the mesh did not help"
 
 
 class DeviceTime(msgspec.Struct, frozen=True):
@@ -85,7 +87,7 @@ class TimeAccount(msgspec.Struct, frozen=True):
         return any(device.name != self.home for device in self.devices)
 
     def summarize(self, elapsed_s: float = 0.0) -> str:
-        """Return the closing line; empty for a job that was short, or stayed on one device.
+        """Return the time, the gain and the largest loss; empty for a short job, or one on a single device.
 
         Args:
             elapsed_s: the time by the clock of a command, which includes its own start and end.
@@ -96,7 +98,7 @@ class TimeAccount(msgspec.Struct, frozen=True):
         estimate = "no estimate for" if self.alone_s is None else f"about {format_duration(self.alone_s)} on"
         line = f"took {format_duration(elapsed_s)}; {estimate} {one_line(self.home, 60)} alone"
         if self.alone_s is not None and elapsed_s >= HELPED_SHARE_MAX * self.alone_s:
-            line += ", so the mesh did not help"
+            line += NO_HELP
         loss = self._name_largest_loss()
         return f"{line}; largest loss: {loss}" if loss else line
 
@@ -128,3 +130,9 @@ class TimeAccount(msgspec.Struct, frozen=True):
             return ""
         _, lost_s, text = max(large, key=lambda loss: loss[0] * loss[1])
         return f"{format_duration(lost_s)} {text}"
+
+
+def extract_gain(summary: str) -> str:
+    """Return the part of `TimeAccount.summarize` that compares the job with one device; empty without an estimate."""
+    found = re.match(f"took [^;]*; (about .*? alone(?:{NO_HELP})?)(?:; |$)", summary)
+    return one_line(found[1], 200) if found else ""

@@ -258,7 +258,7 @@ class Settlement:
             entry = f"used {display_path(outcome.edits[0])}, which changed meanwhile"
         obstacle = entry if isinstance(entry, str) else job_cache.store_run(entry)
         use = msgspec.structs.replace(run.miss, is_hit=bool(run.restored), obstacle="" if reply.failure else obstacle)
-        self._note(log(cache=use))
+        self._note(log(cache=use, has_failed=bool(reply.failure)))
         self._folder.single_runs -= 1
         if (run.in_place and not attempt.observations) or reply.why_in_place:
             self.has_runs_in_place |= run.course.place is not RunPlace.IN_PLACE  # those are alone

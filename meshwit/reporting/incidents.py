@@ -56,6 +56,7 @@ class JobIncidents:
         self.skipped_count = 0
         self._step_failures: deque[Failure] = deque(maxlen=KEPT_MAX)
         """Items that made their steps fail. Only the one that ends the job is listed: the script handled the others."""
+        self._fatal: Failure | None = None
         self._epoch = 0
         self._reported: dict[object, Counter[int]] = {}
         """How often each leader, by epoch, reported a skipped item."""
@@ -93,6 +94,7 @@ class JobIncidents:
             case events.ItemFailed(failure=failure):
                 self._add_skipped(failure)
             case events.JobFailed(failure=failure):
+                self._fatal = failure
                 for each in self._step_failures:
                     if _is_same_item(each, failure):
                         self._add_skipped(each)
@@ -148,8 +150,11 @@ class JobIncidents:
         count = self.skipped_count - len(self.skipped) + len(skipped)
         if count:
             yield f"{count_text(count, 'item')} failed and {'was' if count == 1 else 'were'} skipped:"
+            by_message: dict[str, list[Failure]] = {}
             for failure in skipped[:SHOWN_MAX]:
-                yield f"  {_format_item_and_peer(failure)}: {one_line(failure.message, 200)}"
+                by_message.setdefault(one_line(failure.message, 200), []).append(failure)
+            for message, failures in by_message.items():
+                yield f"  {', '.join(map(_format_item_and_peer, failures))}: {message}"
             if count > SHOWN_MAX:
                 yield f"  and {count - SHOWN_MAX:,} more{more}"
 
@@ -164,25 +169,38 @@ class JobIncidents:
         if len(lines) > SHOWN_MAX or len(shown) < len(missed) or len(missed) == NOTES_MAX:
             yield f"activities printed more: meshwit logs {job}"
 
-    def describe_written(self) -> Iterator[str]:
-        """Yield a line that names the files which the script has written, if there are any."""
-        if self.written is not None:
-            names = [one_line(path, 200) for path in self.written.paths[:SHOWN_MAX]]
-            more = f" and {self.written.count - len(names):,} more" if self.written.count > len(names) else ""
-            yield f"the script wrote {', '.join(names)}{more}"
+    def describe_written(self) -> str:
+        """Name the files that the script has written; empty if there are none."""
+        if self.written is None:
+            return ""
+        names = [one_line(path, 200) for path in self.written.paths[:SHOWN_MAX]]
+        more = f" and {self.written.count - len(names):,} more" if self.written.count > len(names) else ""
+        return f"the script wrote {', '.join(names)}{more}"
 
-    def lines(self) -> Iterator[str]:
-        """The other incidents as human-readable lines."""
+    def _describe_retries(self) -> Iterator[str]:
+        """Leave out the causes of skipped items and of the job's failure, which are stated with those."""
+        final = [*self.skipped, *filter(None, [self._fatal])]
+        stated = set(map(_find_cause, final))
+        given_up = {_identify_item(failure) for failure in final}
         for peer, (count, message) in self.retried.items():
             where = f" on {one_line(peer, 60)}" if peer else ""
             causes: dict[str, list[Failure]] = {}
             for failure in self.retried_items[peer]:
-                causes.setdefault(re.sub(r"\d+", "", failure.message), []).append(failure)
-            for some in list(causes.values())[:SHOWN_MAX]:
+                causes.setdefault(_find_cause(failure), []).append(failure)
+            unstated = [
+                some
+                for cause, some in causes.items()
+                if cause not in stated and not given_up.issuperset(map(_identify_item, some))
+            ]
+            for some in unstated[:SHOWN_MAX]:
                 failures, text = (count, message) if len(causes) == 1 else (len(some), some[-1].message)
                 yield f"retried after {count_text(failures, 'failure')}{where}: {one_line(text, 200)}"
                 if items := [_format_item(each) for each in some[:SHOWN_MAX] if each.item is not None]:
                     yield f"  {', '.join(dict.fromkeys(items))}{', …' if failures > SHOWN_MAX else ''}"
+
+    def lines(self) -> Iterator[str]:
+        """The other incidents as human-readable lines."""
+        yield from self._describe_retries()
         yield from dict.fromkeys(
             f"line {warning.line}: {one_line(warning.message, 300)}: {one_line(warning.help, 300)}".removesuffix(": ")
             for warning in self.warnings.values()
@@ -265,7 +283,15 @@ def earlier_run_warning(job: str) -> str:
 
 
 def _is_same_item(one: Failure, other: Failure) -> bool:
-    return (one.item, one.item_text, one.activity) == (other.item, other.item_text, other.activity)
+    return _identify_item(one) == _identify_item(other)
+
+
+def _identify_item(failure: Failure) -> tuple[int | None, str, str]:
+    return failure.item, failure.item_text, failure.activity
+
+
+def _find_cause(failure: Failure) -> str:
+    return re.sub(r"\d+", "", failure.message)
 
 
 def _is_due_to_peer(reason: str) -> bool:

@@ -65,6 +65,8 @@ class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
         title: its input, recipe or rule.
         reason, path: the name of its `DiscardReason`, and the file concerned.
         left_out: if set, this is no attempt, but says why the job did without the device.
+        note: if set, this is no attempt either, but a line about the whole job.
+        has_failed: it counted, as a failure.
     """
 
     item: int
@@ -78,6 +80,8 @@ class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
     path: str = ""
     seconds: float = 0.0
     left_out: str = ""
+    note: str = ""
+    has_failed: bool = False
 
     def describe(self) -> Iterator[str]:
         """Lines for people."""
@@ -111,12 +115,20 @@ class AttemptLog:
         seconds: float = 0.0,
         cache: CacheUse = NO_CACHE,
         title: str = "",
+        has_failed: bool = False,
     ) -> LoggedAttempt:
         """Note how an attempt has ended."""
         is_brief = self._size > BYTES_MAX and discard is None
         paths = {} if is_brief else {use: _shorten(found) for use, found in _group_paths(attempt).items() if found}
         logged = LoggedAttempt(
-            item, device, bool(attempt.observations), paths=paths, cache=cache, title=title, seconds=seconds
+            item,
+            device,
+            bool(attempt.observations),
+            paths=paths,
+            cache=cache,
+            title=title,
+            seconds=seconds,
+            has_failed=has_failed,
         )
         if discard is not None:
             path = display_path(discard.paths[0]) if discard.paths else ""
@@ -128,6 +140,11 @@ class AttemptLog:
             return logged
         self.write(logged)
         return logged
+
+    def add_notes(self, notes: Iterable[str]) -> None:
+        """Keep lines about the whole job, which it does not print itself."""
+        for note in notes:
+            self.write(LoggedAttempt(0, "", has_view=False, note=note))
 
     def write(self, logged: LoggedAttempt) -> None:
         """Append a record. Several processes may do so at once."""
@@ -174,6 +191,11 @@ def find_logged_job(start: str) -> str:
         if len(found := [file.name for file in _log_folder().iterdir() if file.name.startswith(start)]) == 1:
             return found[0]
     return ""
+
+
+def find_latest_log() -> tuple[float, str]:
+    """Return when a job was last logged, and its id; 0 and an empty string if none was."""
+    return max(((status.st_mtime, Path(path).name) for path, status in scan_files(_log_folder())), default=(0.0, ""))
 
 
 def read_attempts(job: str) -> Iterator[LoggedAttempt]:

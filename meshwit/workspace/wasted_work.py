@@ -29,14 +29,13 @@ _REMEDIES: Final = {
     DiscardReason.UNSENT: "--with {path} sends it from the start",
     DiscardReason.CONFLICT: f"give each run a file of its own, or use -j1; {_AS_STATE}",
     DiscardReason.LOCKED: f"end the program that holds the lock; {_AS_STATE}",
-    DiscardReason.FAILURE: f"if the runs fail here too, correct the command; otherwise {_AT_HOME}",
     DiscardReason.SPECIAL: _IN_PLACE,
     DiscardReason.CLEANED: "set MESHWIT_SCRATCH to a folder without a cleaner; if none ran, name the deleted files",
     DiscardReason.OUTSIDE: _IN_PLACE,
     DiscardReason.SPELLING: "name the files by relative paths",
     DiscardReason.NO_VIEW: "MESHWIT_FILE_VIEW=off starts the runs without a view",
     DiscardReason.SOFTWARE: "let a command change the environment before the job, or use --no-repeat",
-    DiscardReason.SERVING: "`meshwit doctor` checks the connections and disks",
+    DiscardReason.SERVING: "`meshwit doctor` checks the connections and disks; MESHWIT_SCRATCH chooses a larger one",
 }
 
 
@@ -50,11 +49,12 @@ class _Waste(enum.Enum):
 
 @dataclass
 class _Cause:
-    """The attempts whose causes are equal except for the path."""
+    """The attempts whose causes are equal except for the path. `seconds` counts only those that were avoidable."""
 
     text: str
     reason: DiscardReason | None = None
     is_by_times: bool = False
+    is_avoidable: bool = False
     seconds: float = 0.0
     paths: Counter[str] = field(default_factory=Counter)
     items: set[tuple[int, str]] = field(default_factory=set)
@@ -62,6 +62,10 @@ class _Cause:
     @property
     def path(self) -> str:
         return self.paths.most_common(1)[0][0]
+
+    def add_loss(self, seconds: float) -> None:
+        self.is_avoidable = True
+        self.seconds += seconds
 
     def describe(self) -> str:
         others = sorted(self.paths.keys() - {self.path})
@@ -79,6 +83,8 @@ class WastedWork:
         self.is_attached = False
         self._option, self._seconds = option, 0.0
         self._causes: defaultdict[_Waste, dict[str, _Cause]] = defaultdict(dict)
+        self._unchecked: dict[tuple[int, str], tuple[_Cause, float]] = {}
+        """The failures on other devices, by item, until a repeat shows whether the command itself is at fault."""
         for attempt in attempts:
             self.add(attempt)
 
@@ -89,7 +95,13 @@ class WastedWork:
             return
         self._seconds += attempt.seconds
         if attempt.repeated_because:
-            self._count(_Waste.REPEAT, attempt, attempt.repeated_because, attempt.path)
+            cause = self._count(_Waste.REPEAT, attempt, attempt.repeated_because, attempt.path)
+            if cause.reason is DiscardReason.FAILURE:
+                self._unchecked[attempt.item, attempt.title] = cause, attempt.seconds
+            elif cause.reason not in (None, DiscardReason.RECALLED):  # a recall saves time, and ends by itself
+                cause.add_loss(attempt.seconds)
+        elif (unchecked := self._unchecked.pop((attempt.item, attempt.title), None)) and not attempt.has_failed:
+            unchecked[0].add_loss(unchecked[1])
         if cache.miss:
             self._count(_Waste.MISS, attempt, cache.miss, cache.path).is_by_times = cache.is_by_times
         if cache.obstacle:
@@ -100,7 +112,6 @@ class WastedWork:
         spelling = next((word for end in " ," if (word := f" {path}{end}") in text), "") if path else ""
         text = (text.replace(spelling, f" {_PATH}{spelling[-1]}", 1) if spelling else text)[1:-1]
         cause = self._causes[waste].setdefault(text, _Cause(text, DiscardReason.__members__.get(attempt.reason)))
-        cause.seconds += attempt.seconds
         cause.paths[path] += 1
         cause.items.add((attempt.item, attempt.title))
         return cause
@@ -108,36 +119,43 @@ class WastedWork:
     def _rank(self, waste: _Waste) -> list[_Cause]:
         return sorted(self._causes[waste].values(), key=lambda cause: (-cause.paths.total(), min(cause.items)))
 
-    def summarize(self, noun: str = "run", *, is_confined: bool = False) -> list[str]:
+    def summarize(self, noun: str = "run") -> list[str]:
+        """Return a few lines about all the waste, for those who have asked for details."""
+        misses = self._count_items(_Waste.MISS, "missed the cache:", noun)
+        return [*self._count_repeats(), *misses, *self.list_warnings(noun)]
+
+    def list_warnings(self, noun: str = "run", *, is_confined: bool = False) -> list[str]:
         """Return the lines for the end of the job. It `is_confined` if repeats have kept its later runs at home."""
-        lines = []
+        uncached = self._count_items(_Waste.UNCACHED, "could not be cached: one", noun)
+        return [*uncached, *self.list_advice(is_confined=is_confined)]
+
+    def _count_repeats(self) -> Iterator[str]:
         repeats = self._rank(_Waste.REPEAT)
         for reason in filter(None, dict.fromkeys(cause.reason for cause in repeats)):
             causes = [cause for cause in repeats if cause.reason is reason]
             paths = sum((cause.paths for cause in causes), Counter[str]())
             names = list_some([path for path, _ in paths.most_common()]) if "" not in paths else f"one {causes[0].text}"
             detail = "" if causes[0].text == reason.value else f": {names.replace(_PATH, causes[0].path)}"
-            lines.append(f"{count_text(paths.total(), 'attempt')} {reason.value}, and had to be repeated{detail}")
-        for waste, phrase in (_Waste.MISS, "missed the cache:"), (_Waste.UNCACHED, "could not be cached: one"):
-            causes = self._rank(waste)
-            for cause in causes[:CAUSES_SHOWN_MAX]:
-                lines.append(f"{count_text(cause.paths.total(), noun)} {phrase} {cause.describe()}")
-            if rest := sum(cause.paths.total() for cause in causes[CAUSES_SHOWN_MAX:]):
-                lines.append(f"{count_text(rest, noun)} {phrase.partition(':')[0]} for other reasons")
-        return lines + list(self.list_advice(is_confined=is_confined))
+            yield f"{count_text(paths.total(), 'attempt')} {reason.value}, and had to be repeated{detail}"
+
+    def _count_items(self, waste: _Waste, phrase: str, noun: str) -> Iterator[str]:
+        causes = self._rank(waste)
+        for cause in causes[:CAUSES_SHOWN_MAX]:
+            yield f"{count_text(cause.paths.total(), noun)} {phrase} {cause.describe()}"
+        if rest := sum(cause.paths.total() for cause in causes[CAUSES_SHOWN_MAX:]):
+            yield f"{count_text(rest, noun)} {phrase.partition(':')[0]} for other reasons"
 
     def list_advice(self, *, is_confined: bool = False) -> Iterator[str]:
         """Yield what the user can type to avoid the waste that matters."""
-        # A recall saves time, and ends by itself once the files are cached.
-        repeats = [cause for cause in self._rank(_Waste.REPEAT) if cause.reason not in (None, DiscardReason.RECALLED)]
+        repeats = [cause for cause in self._rank(_Waste.REPEAT) if cause.is_avoidable]
         lost_s = sum(cause.seconds for cause in repeats)
         if repeats and (is_confined or lost_s > COSTLY_SHARE * self._seconds):
             worst = max(repeats, key=lambda cause: cause.seconds)
             loss = (
                 "other devices were left idle" if is_confined else f"{lost_s / self._seconds:.0%} of the work was lost"
             )
-            yield f"{loss}, because a run {worst.text.replace(_PATH, worst.path)}"
-            yield f"to avoid that: {self.find_remedy(worst.reason, worst.path)}"
+            remedy = self.find_remedy(worst.reason, worst.path)
+            yield f"{loss}, because a run {worst.text.replace(_PATH, worst.path)}; to avoid that: {remedy}"
         if timed := next((cause for cause in self._rank(_Waste.MISS) if cause.is_by_times), None):
             yield f"only times caused the miss for {timed.path}; {self._option} content ignores them"
 
@@ -152,12 +170,12 @@ class WastedWork:
         return remedy.format(path=quoted, full_path=quoted if path.startswith("/") else f"$PWD/{quoted}")
 
     def explain(self) -> list[str]:
-        """Return one line for each cause, with the items that it has hit."""
+        """Return one line for each cause with the items that it has hit, and then the totals and the advice."""
         lines = []
         for waste in _Waste:
             for cause in self._rank(waste):
                 lines.append(f"{_name_items(cause)} {waste.value[len(cause.items) > 1]} {cause.describe()}")
-        return lines + list(self.list_advice())
+        return lines + list(self._count_repeats()) + list(self.list_advice())
 
 
 class FileHandling:

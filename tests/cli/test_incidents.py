@@ -46,7 +46,7 @@ def test_no_incidents_no_output():
 def test_skipped_items_are_counted_and_the_first_are_named():
     lines = list(incidents(*map(failed, range(SHOWN_MAX + 3))).missing(None))
     assert lines[0] == f"{SHOWN_MAX + 3} items failed and were skipped:"
-    assert lines[1] == "  item 0 (0.png) on den: no licence"
+    assert lines[1] == f"  {', '.join(f'item {item} ({item}.png) on den' for item in range(SHOWN_MAX))}: no licence"
     assert lines[-1] == "  and 3 more: --json lists them"
 
 
@@ -112,6 +112,13 @@ def test_retries_are_summarized_by_device():
         "retried after 1 failure on attic: no licence",
         "  item 3 (3.png)",
     ]
+
+
+@pytest.mark.parametrize("ending", [failed(2), events.JobFailed(at=0.0, failure=failed(2).failure)])
+def test_retries_do_not_repeat_the_cause_of_a_final_failure(ending):
+    other = events.ItemFailed(at=0.0, failure=Failure("no memory", activity="Lab.Do", item=3), retried=True)
+    noted = incidents(failed(1, retried=True), failed(2, retried=True), other, ending)
+    assert list(noted.lines()) == ["retried after 1 failure: no memory", "  item 3"]
 
 
 def test_faulty_device_is_named():

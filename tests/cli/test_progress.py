@@ -120,18 +120,17 @@ def test_steps_of_a_long_loop_do_not_pile_up():
     ],
 )
 def test_event_descriptions(event, said):
-    assert ProgressState().fold(event) == said
+    assert ProgressState(shows_failures=True).fold(event) == said
 
 
-def test_similar_failures_are_collapsed():
-    state = ProgressState()
+def test_failures_are_left_to_the_final_report_unless_the_job_is_watched():
+    state, watched = ProgressState(), ProgressState(shows_failures=True)
     failed = [
         events.ItemFailed(at=1, failure=Failure("no licence", activity="A.B", item=item), retried=item < 9)
         for item in range(10)
     ]
-    said = [text for each in failed if (text := state.fold(each))]
-    assert len(said) == 4
-    assert "counted at the end" in said[2] and "giving up" in said[3]
+    assert not any(map(state.fold, failed)) and state.latest_failure == "A.B, item 9: no licence; giving up"
+    assert [watched.fold(each).rpartition("; ")[2] for each in failed] == ["retrying"] * 9 + ["giving up"]
 
 
 def test_trace_is_sanitized():

@@ -165,9 +165,9 @@ def test_an_interpreter_that_is_named_by_its_path_is_described(project, place):
     project.check(command)
     project.check(command.replace("a.py", f"{project.folder}/a.py"))
     done = project.shell(f"each --requires home {command} ::: 1 2 3 4 5 6")
-    assert done.stdout == "5.0\n" * 6 and "repeated" not in done.stderr, done.stderr
+    assert done.stdout == "5.0\n" * 6 and not project.shell.count_repeats(), done.stderr
     done = project.shell(f"each --requires home {command.replace('a.py', f'{project.folder}/a.py')} ::: 1 2")
-    assert done.stdout == "5.0\n" * 2 and "repeated" not in done.stderr, done.stderr
+    assert done.stdout == "5.0\n" * 2 and not project.shell.count_repeats(), done.stderr
 
 
 LABELLING = """
@@ -235,7 +235,7 @@ def test_a_device_that_is_left_out_is_reported_with_its_failure(project, cause):
     line = "native is not in the package index" if cause == "build" else "no licence here"
     reports = [each for each in said.splitlines() if "left out" in each]
     assert len(reports) == 1 and "d1 is left out" in reports[0] and line in reports[0], said
-    assert line in project.shell(f"meshwit explain {re.search(r'meshwit explain (.+)', said)[1]}").stdout
+    assert line in project.shell.explain()
 
 
 @pytest.mark.long

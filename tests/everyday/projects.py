@@ -75,13 +75,14 @@ class Project:
             done = self.shell(f"{before}; meshwit each -k --json {options} {shlex.quote(self.tool.command)} ::: in/*.*")
             rows = list(map(json.loads, done.stdout.splitlines()))
             output, devices = "".join(row["stdout"] for row in rows), Counter(row["device"] for row in rows)
-            repeats = re.findall(r"(\d+) attempts? .* had to be repeated", done.stderr)
+            repeat = r"(\d+) attempts? .* had to be repeated"
         else:
             done = self.shell(f"{before}; meshwit make -j {options} -C build")
-            shares = re.findall(r"(\d+) on (\w+)", re.search(r"commands?: .*", done.stderr)[0])
+            shares = re.findall(r"(\d+) on (\w+)", re.search(r"commands? in .*", done.stderr)[0])
             output, devices = "", Counter({name: int(count) for count, name in shares})
-            repeats = re.findall(r"(\d+) came back", done.stderr)
-        messages = "\n".join(line for line in done.stderr.splitlines() if line.startswith("meshwit"))
+            repeat = r"(\d+) came back"
+        repeats = re.findall(repeat, explained := self.shell.explain())
+        messages = "\n".join([*(line for line in done.stderr.splitlines() if line.startswith("meshwit")), explained])
         return self._conclude(output, devices)._replace(repeats=sum(map(int, repeats)), messages=messages)
 
     def _conclude(self, output, devices):

@@ -29,16 +29,18 @@ time.sleep(1)
 def test_uncontested_state_is_kept_and_nothing_is_repeated(shell, gates, folder):
     (shell.folder / "tool.py").write_text(COUNT % folder)
     gate = gates.add(shell, "d1", "d1")
-    done = shell(f"each 'python tool.py {{}}; {gate}' ::: 1 2 3 4; each {AWAY} python tool.py ::: 5 6; ls {folder}")
+    first = shell(f"each 'python tool.py {{}}; {gate}' ::: 1 2 3 4")
+    assert not shell.count_repeats()
+    done = shell(f"each {AWAY} python tool.py ::: 5 6; ls {folder}")
     assert done.stdout.split() == ["CACHEDIR.TAG", "count", *(f"entry{n}" for n in range(1, 7))]
-    assert "repeated" not in done.stderr and "replaced" not in done.stderr
+    assert not shell.count_repeats() and "replaced" not in first.stderr + done.stderr
 
 
 @with_view_and_copies
 def test_a_tagged_folder_causes_no_repeat_and_does_not_obstruct_an_undo(shell):
     (shell.folder / "tool.py").write_text(COUNT % ".tool")
-    done = shell("python tool.py 0; each --title tagged 'python tool.py {}; touch {}.out' ::: 1 2 3 4")
-    assert "repeated" not in done.stderr
+    shell("python tool.py 0; each --title tagged 'python tool.py {}; touch {}.out' ::: 1 2 3 4")
+    assert not shell.count_repeats()
     assert shell("python tool.py 1; meshwit undo tagged >&2 && ls").stdout == "tool.py\n"
 
 
@@ -115,7 +117,8 @@ def test_a_mkdir_that_tests_each_folder_first_causes_no_repeat(shell, gates):
         int main(int n, char **a) { struct stat s; return stat(a[2], &s) && mkdir(a[2], 0777); }"""
     shell(f"mkdir bin; echo '{source}' | gcc -xc -o bin/mkdir -")
     gate = gates.add(shell, "d1", "d1")
-    assert "repeated" not in shell(f"each 'bin/mkdir -p out; sleep 1; touch out/{{}}; {gate}' ::: 1 2 3 4").stderr
+    shell(f"each 'bin/mkdir -p out; sleep 1; touch out/{{}}; {gate}' ::: 1 2 3 4")
+    assert not shell.count_repeats()
     line = f"each 'sleep 1; : {{}}; [ -d new ] || echo first; sleep 1; bin/mkdir -p new; {gates.add(shell)}' ::: 1 2 3"
     assert shell(line).stdout == "first\n"
 
@@ -123,8 +126,9 @@ def test_a_mkdir_that_tests_each_folder_first_causes_no_repeat(shell, gates):
 def test_conflicts_are_explained_with_their_file_and_a_remedy(shell, gates):
     add = f"n=$(cat total); sleep 1; echo $((n + {{}})) > total; {gates.add(shell)}"
     messages = shell(f"echo 0 > total; each --title sums '{add}' ::: 10 20 30").stderr
-    assert "had to be repeated: total" in messages and "-j1" in messages
-    (line,) = (line for line in shell("meshwit explain sums").stdout.splitlines() if "repeated" in line)
+    assert re.search("because a run used total, .*-j1", messages)
+    line, totals = (line for line in shell("meshwit explain sums").stdout.splitlines() if "repeated" in line)
+    assert totals.endswith("had to be repeated: total")
     assert re.match(r"items? \d \(\d0\).* used total, which changed meanwhile", line)
     job = json.loads(shell("meshwit status sums --json").stdout)
     assert sum(job["peers"].values()) == job["done"] == 3
@@ -134,7 +138,7 @@ def test_the_remedy_for_an_unknown_tool_works(shell):
     (shell.folder / "tool.py").write_text(COUNT % "state")
     line = "each python tool.py ::: 1 2 3"
     remedy = re.search(r"set (MESHWIT\S+)", shell(f"python tool.py 0; {line}").stderr)[1]
-    assert "used state/count" not in shell(f"export {remedy}; {line}").stderr
+    assert "used state/count" not in shell(f"export {remedy}; {line}").stderr + shell.explain()
 
 
 def test_a_lone_command_may_use_the_free_cores(shell):

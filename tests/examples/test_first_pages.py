@@ -37,8 +37,8 @@ VARIABLE_PARTS = {
     re.compile(r"\d+ on (?:laptop|den)(?:, \d+ on (?:laptop|den))?"): "PLACES",
     re.compile(r"den \d+, laptop \d+|laptop \d+, den \d+"): "BOTH",
 }
-ESTIMATE = re.compile(r"took .* alone")
-"""A job that one device has finished before the other could help does not print this line."""
+GAIN = re.compile(r"; about [^;]* alone[^;]*")
+"""A job that one device has finished before the other could help has no such part in its closing line."""
 MAKE_SCENE = """
 import bpy, os
 scene = bpy.context.scene
@@ -58,7 +58,7 @@ class Step(NamedTuple):
     def find_missing(self, output: str) -> list[str]:
         """Return the shown lines that the output lacks, or has in another order."""
         remaining = iter(map(generalize, output.splitlines()))
-        expected = [line for line in self.shown if line != "…" and not ESTIMATE.fullmatch(line)]
+        expected = [line for line in self.shown if line != "…"]
         return [line for line in expected if generalize(line) not in remaining]
 
     def check(self, output: str) -> None:
@@ -66,6 +66,7 @@ class Step(NamedTuple):
 
 
 def generalize(line: str) -> str:
+    line = GAIN.sub("", line)
     for pattern, name in VARIABLE_PARTS.items():
         line = pattern.sub(name, line)
     return line.rstrip()

@@ -43,7 +43,7 @@ def test_run_has_caller_paths_programs_and_variables(away):
     expected = away(line % "tool ~/input").stdout
     done = away(line % "each 'tool {} | tee ../out/copy; mv {} ~/moved' ::: ~/input")
     assert done.stdout == expected == away("cat ../out/copy").stdout
-    assert "used a file view: d1" in done.stderr and "1 on d1" in done.stderr
+    assert "used a file view: d1" in away.explain() and "1 on d1" in done.stderr
     job = re.search(r"meshwit (?:undo|explain) (\w+)", away("each 'rm ~/moved; : {}' ::: 1").stderr)[1]
     assert away(f"meshwit undo {job}; cat ~/moved").stdout.endswith("input\n")
 
@@ -162,7 +162,7 @@ print("rank", rank, "agrees")
 @long
 def test_explain_lists_reads_writes_and_repeats(away):
     done = away("echo 0 > n; each 'x=$(cat n); sleep 0.5; echo $((x + 1)) > n; echo > {}' ::: a b c d; cat n")
-    job = re.search(r"meshwit explain (\w+)", done.stderr)[1]
+    job = json.loads(away("meshwit explain --json").stdout)["job"]
     number = re.search(r"items? (\d) .* repeated, because \w+ used n,", away(f"meshwit explain {job}").stdout)[1]
     lines = json.loads(away(f"meshwit explain {job[:6]} {number} --json").stdout)["lines"]
     assert done.stdout == "4\n" and {"  read n", "  wrote n", f"  wrote {'abcd'[int(number) - 1]}"} <= set(lines)
@@ -180,7 +180,9 @@ def test_a_device_without_fuse_uses_copies_and_says_why():
         shell("for n in $(seq 12); do seq 99999 > $n; done")
         done = shell(f"each 'cksum < {{}} > {{}}.sum; {gates.add(shell, 'd1', 'd2')}' ::: *; cat *.sum")
         assert done.stdout == shell("seq 99999 | cksum").stdout * 12
-        assert "used a file view: d0, d1" in done.stderr and f"used copies: d2 ({reason})" in done.stderr
+        assert (
+            "used a file view: d0, d1" in (explained := shell.explain()) and f"used copies: d2 ({reason})" in explained
+        )
         for line in (
             f"each 'sleep 1; tar cf /dev/null {{}} 2> /dev/null; {gates.add(shell)}' ::: $PWD/?",
             f"each --requires file_view {gates.add(shell)} sleep ::: 1 1 1 1 1 1 1 1",

@@ -36,4 +36,4 @@ def test_a_project_that_is_its_own_environment_has_data_in_lib(both):
 
 def test_buffered_appends_of_concurrent_runs_are_merged_without_repeats(both):
     done = both("seq 1000 > log; each '{ sleep 0.3; seq {}000 {}999; } >> log' ::: {2..9}; sort -n log")
-    assert done.stdout == both("seq 1000; seq 2000 9999").stdout and "changed meanwhile" not in done.stderr
+    assert done.stdout == both("seq 1000; seq 2000 9999").stdout and "changed meanwhile" not in both.explain()

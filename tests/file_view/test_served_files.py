@@ -82,7 +82,7 @@ def test_a_run_that_needs_a_private_file_runs_at_home(both, desk, gates):
     both("mkdir -p ~/.ssh; echo very-secret > ~/.ssh/id; echo hidden > ignored; echo ignored > .meshwitignore")
     for path in ("~/.ssh/id", "ignored", "$(find ~/.config/meshwit -name '*key*' -type f | head -1)"):
         done = both(f'p={path}; each "{gates.add(both)} cat $p 2>/dev/null | cksum; : {{}}" ::: $(seq 8)')
-        assert done.stdout == both(f"cksum < {path}").stdout * 8 and "needed a private file" in done.stderr
+        assert done.stdout == both(f"cksum < {path}").stdout * 8 and "needed a private file" in both.explain()
     assert not [
         file for file in desk.devices[1].folder.rglob("*") if file.is_file() and b"very-secret" in file.read_bytes()
     ]

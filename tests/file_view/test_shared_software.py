@@ -102,10 +102,9 @@ def test_a_run_that_changes_the_software_ends_as_in_a_shell(desk, away, name):
 @pytest.mark.main_path
 def test_an_installation_arrives_and_is_repeated_once(shell):
     shell.variables["install"] = f"echo 'N = {{}}' > {PACKAGES}/m{{}}.py 2> /dev/null; true"
-    done = shell(
-        f"""{ACTIVATE}; each -j1 "$install" ::: 1 2 3; each "python -Bc 'import m{{}}; print(m{{}}.N)'" ::: 3"""
-    )
-    assert done.stdout == "3\n" and "1 attempt could not use the shared software" in done.stderr
+    shell(f'{ACTIVATE}; each -j1 "$install" ::: 1 2 3')
+    assert "1 attempt could not use the shared software" in shell.explain()
+    assert shell(f"""{ACTIVATE}; each "python -Bc 'import m{{}}; print(m{{}}.N)'" ::: 3""").stdout == "3\n"
 
 
 def test_no_run_sees_the_bytes_of_a_discarded_write(shell):
@@ -136,7 +135,7 @@ print(failures)
 
 def test_reading_a_special_program_is_not_running_it(shell):
     done = shell("each 'cksum /usr/bin/{} > {#}' ::: chown chown chown; cat 3; cksum /usr/bin/chown")
-    assert len(set(done.stdout.splitlines())) == 1 and "in place" not in done.stderr
+    assert len(set(done.stdout.splitlines())) == 1 and "in place" not in done.stderr + shell.explain()
 
 
 def test_a_run_that_cannot_be_repeated_still_changes_the_environment(shell):
@@ -154,13 +153,13 @@ def test_an_upgrade_shows_in_the_next_job_and_misses_the_cache(shell):
 def test_an_environment_without_bytecode_is_compiled_once(shell):
     shell.variables["line"] = "python -v -c 'import tool' 2>&1 | grep -c 'created.*tool'; :"
     done = shell(f'{ACTIVATE}; unset PYTHONDONTWRITEBYTECODE; each -j1 "$line" ::: 1 2 3; bash -c "$line"')
-    assert done.stdout.split() == ["1", "0", "0", "0"] and "attempt" not in done.stderr
+    assert done.stdout.split() == ["1", "0", "0", "0"] and not shell.count_repeats()
 
 
 def test_scripts_that_remove_their_inputs_beside_them_are_not_repeated(shell):
     script = "import csv, os, sys, time; text = open(sys.argv[1]).read(); time.sleep(1); os.remove(sys.argv[1])"
     done = shell(f"echo '{script}' > eat.py; touch {{1..4}}.in; each python eat.py ::: *.in; ls")
-    assert done.stdout.split() == ["eat.py", "env"] and "attempt" not in done.stderr
+    assert done.stdout.split() == ["eat.py", "env"] and not shell.count_repeats()
 
 
 def test_a_call_that_changes_the_environment_is_repeated(desk, away):

@@ -45,7 +45,8 @@ def test_a_listing_by_python_is_validated(both, script, step):
 @pytest.mark.parametrize("program", ["s.py", "-m s"])
 def test_a_listing_for_imports_is_not(both, program):
     (both.folder / "s.py").write_text("import json, os, sys, time; time.sleep(1); os.remove(sys.argv[1])")
-    assert "repeated" not in both(f"touch a b; each --requires home python -B {program} ::: a b").stderr
+    both(f"touch a b; each --requires home python -B {program} ::: a b")
+    assert not both.count_repeats()
 
 
 def test_runs_that_look_for_a_free_folder_get_one_each(both, gates):
@@ -53,7 +54,8 @@ def test_runs_that_look_for_a_free_folder_get_one_each(both, gates):
     done = both(f"each '{choose}; sleep 1; echo {{}} >> run$n/logs/all; {gates.add(both)}' ::: a b c; ls")
     assert done.stdout.split() == ["run1", "run2", "run3"]
     line = f"each 'mkdir -p out/logs; sleep 1; touch out/logs/{{}}; {gates.add(both)}' ::: a b c"
-    assert "repeated" not in both(line).stderr
+    both(line)
+    assert not both.count_repeats()
 
 
 @pytest.mark.parametrize("make", ["os.makedirs(path, exist_ok=True)", "path.mkdir(parents=True, exist_ok=True)"])
@@ -196,7 +198,8 @@ def test_making_a_folder_again_in_a_later_job_causes_no_repeat(both, gates, fold
         return both(f"rm -rf {folder}; each '{command}; {gates.add(both, 'd1', 'd1')}' ::: 1 2 3 4")
 
     for _ in range(2):
-        assert "repeated" not in run(f"mkdir -p {folder}; sleep 1; echo > {folder}/{{}}").stderr
+        run(f"mkdir -p {folder}; sleep 1; echo > {folder}/{{}}")
+        assert not both.count_repeats()
     assert run(f"[ -d {folder} ] || echo first; mkdir -p {folder}; sleep 1; : {{}}").stdout == "first\n"
 
 
@@ -215,6 +218,6 @@ def test_a_hard_link_to_a_modified_file_causes_no_repeat(away, command):
     show = "grep -H . *; stat -c '%n %h %a' *"
     expected = away(f"echo a > f; {command}; {show}; rm *").stdout
     done = away(f"echo a | tee f > old; each '{command}; rm {{}}' ::: old; {show}")
-    assert done.stdout == expected and "repeated" not in done.stderr
+    assert done.stdout == expected and not away.count_repeats()
     away(re.search(r"meshwit undo \w+", done.stderr)[0])
     assert away.files() == {"f": b"a\n", "old": b"a\n"}

@@ -283,7 +283,7 @@ def test_a_recipe_that_waits_for_files_comes_back_to_an_idle_slot():
         (shell.folder / "Makefile").write_text("all: a b c\na b c:\n\tcksum < big > $@; sleep 2\n")
         desk.caller.host.run(shlex.split("tc qdisc replace dev eth0 root tbf rate 20mbit burst 32kb latency 50ms"))
         summary = shell("meshwit make -j").stderr
-        assert "3 on d0" in summary and "came back to this device" in summary
+        assert "3 on d0" in summary and "came back to this device" in shell.explain()
         assert shell("cat a b c").stdout == 3 * shell("cksum < big").stdout
 
 

@@ -72,7 +72,7 @@ def test_a_name_lookup_counts_on_another_device(both, gates, options):
     """The caller's device must take part, or any port that both have is allowed. Its run waits for the other device."""
     done = both(f"each -N0 'RES_OPTIONS={options} getent ahosts data.test && {gates.add(both)}' ::: 1 2")
     assert done.stdout == both("getent ahosts data.test").stdout * 2
-    assert "on d1" in done.stderr and "repeated" not in done.stderr
+    assert "on d1" in done.stderr and not both.count_repeats()
 
 
 def test_only_tcp_means_a_service_of_the_caller(away):
@@ -129,7 +129,7 @@ def test_sockets_of_drivers_are_those_of_the_device(both, where, device):
 def test_snaps_run_where_they_can_see_their_files(both, desk, command, in_place):
     write_files(both.folder, {"data": "content", "indirect.py": "import os, sys; os.execvp('tool', sys.argv)"})
     done = both(f"PATH=$PATH:{desk.base}/root-d0/snap/bin; {command} ::: data")
-    assert done.stdout == "content" and ("in place" in done.stderr) == in_place
+    assert done.stdout == "content" and ("in place" in done.stderr + both.explain()) == in_place
 
 
 def test_a_program_keeps_its_file_capabilities(both, desk):

@@ -64,7 +64,8 @@ def test_a_file_that_is_edited_while_a_run_reads_it(away, desk):
     away("head -c 30M /dev/urandom | dd of=big conv=notrunc")
     with contextlib.suppress(psutil.NoSuchProcess):  # reading ahead may have met the change
         sleeper.resume()
-    assert "1 attempt used a file that changed meanwhile" in away.finish(process).stderr
+    away.finish(process)
+    assert "1 attempt used a file that changed meanwhile" in away.explain()
     check_sum(away)
 
 
@@ -213,7 +214,9 @@ def test_files_beyond_the_size_of_the_cache(limit):
             return done.stderr
 
         if limit == "disk":  # d1 cannot even load the programs of a gate
-            wait_for(lambda: "lost access to files" in run("sleep 0.5;"), "d1 gets a run", *desk.devices)
+            wait_for(
+                lambda: "lost access to files" in run("sleep 0.5;") + shell.explain(), "d1 gets a run", *desk.devices
+            )
         else:
             assert "on d1" in run(gates.add(shell))
             assert 0 < sum(file.stat().st_size for file in (desk.devices[1].cache / "blocks").glob("*/*")) < 21e6
@@ -237,7 +240,7 @@ def test_localhost_resolves_to_caller(both, gates):
     wait_for(lambda: both(f'python -c "{fetch}; get()"', None).returncode == 0, "it listens")
     (both.folder / "get.py").write_text(f"{fetch}; print(get())")
     done = both(f"each -N0 '{gates.add(both)} python get.py 2>&1 | cat' ::: {{1..8}}")
-    assert done.stdout.split() == ["page"] * 8 and "used a service of this device" in done.stderr
+    assert done.stdout.split() == ["page"] * 8 and "used a service of this device" in both.explain()
     calls = f"import meshwit, time; {fetch}\n{tolerant}\n{GATED}\n"
     calls += "print(*meshwit.Executor().map(gated(get_or_none), range(24)))"
     assert both(f"python -c {shlex.quote(calls)}").stdout.split() == ["page"] * 24
@@ -295,7 +298,7 @@ def test_a_busy_caller_and_a_timeout_take_nothing_back_from_a_slow_link():
         desk.caller.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", *slow.split()])
         shell = desk.shell("work")
         done = shell("each -j4 'sleep 20; : {}' ::: 1 2 3 4")
-        assert "repeated" not in done.stderr and "2 on d1" in done.stderr
+        assert not shell.count_repeats() and "2 on d1" in done.stderr
         line = "meshwit exec --requires 'not home' --timeout 8 'echo half > out; cksum < big'"
         shell(f"head -c 60M /dev/urandom > big; {line}", 124)
         assert shell("cat out").stdout == "half\n"

@@ -16,7 +16,7 @@ from tests.mesh.devices import wait_for
 from tests.programs.hosts import Shell, own_devices
 
 pytestmark = pytest.mark.long
-CLOSING = re.compile(r"took \d.*; (about \d.* on|no estimate for) d0 alone")
+SUMMARY = re.compile(r"took \d.*; (about \d.* on|no estimate for) d0 alone")
 AWAY = "--requires 'not home'"
 SPIN = """
 import os, sys, time
@@ -50,13 +50,12 @@ def read_times(device, title):
 @pytest.mark.main_path
 def test_an_attached_command(mesh):
     shell, laptop, other = mesh
-    closing, summary = shell(f"each --title naps {AWAY} sleep ::: 1 1.1").stderr.splitlines()[-2:]
-    assert CLOSING.search(closing)
-    assert "2 runs in" in summary
+    closing = shell(f"each --title naps {AWAY} sleep ::: 1 1.1").stderr.splitlines()[-1]
+    assert re.fullmatch(r"meshwit: 2 runs in [^;]*: 2 on d1", closing)  # this device has no tasks to compare
     job = await_job(laptop, "naps")
     wait_for(lambda: laptop.job(job)["state"] == "completed", "its end", laptop)
-    assert CLOSING.search(other.run_ok("status", job))
-    assert "on d1, work " in laptop.run_ok("explain", job)
+    assert SUMMARY.search(other.run_ok("status", job))
+    assert "on d1, work " in (explained := laptop.run_ok("explain", job)) and SUMMARY.match(explained)
     assert sorted(bar[4] for bar in ask(other, f"jobs/{job}/timeline")["bars"]) == [1, 2]
 
 
@@ -105,15 +104,21 @@ def test_a_python_map_is_explained_but_prints_nothing(mesh, name):
     job = max(laptop.get("jobs"), key=lambda job: job["started"])["id"]
     wait_for(lambda: laptop.job(job)["state"] == "completed", "its end", laptop)
     first, *lines = laptop.run_ok("explain", job).splitlines()
-    assert CLOSING.match(first) or re.match("took .*, all on d0; about ", first)
+    assert SUMMARY.match(first) or re.match("took .*, all on d0; about ", first)
     assert any(re.match(r"  on d\d, work [1-9]", line) for line in lines)
 
 
 def test_a_detached_command(mesh):
     shell, laptop, _ = mesh
     job = shell(f"each --detach {AWAY} sleep ::: 1 1.1").stdout.strip()
-    assert CLOSING.search(shell(f"meshwit attach {job}").stderr)
-    assert "on d1, work " in laptop.run_ok("explain", job)
+    assert "completed in" in shell(f"meshwit attach {job}").stderr
+    assert "on d1, work " in (explained := laptop.run_ok("explain", job)) and SUMMARY.search(explained)
+
+
+@pytest.mark.parametrize("line", ["each %s", "meshwit attach $(each --detach %s)"], ids=["attached", "detached"])
+def test_the_closing_line_has_the_gain(mesh, line):
+    closing = mesh[0](line % "sleep ::: 2 2 2 2 2 2 2 2").stderr.splitlines()[-1]
+    assert re.fullmatch(r"meshwit: 8 runs in [^;]*; about [^;]* on d0 alone[^;]*", closing)
 
 
 def test_a_script_with_a_step_that_saves_and_one_that_falls_back(mesh):
@@ -132,7 +137,8 @@ def test_a_script_with_a_step_that_saves_and_one_that_falls_back(mesh):
     done = shell("meshwit run --json proofs.wit")
     report = json.loads(done.stdout)
     assert [device["name"] for device in report["times"]["devices"]] == ["d0", "d1"]
-    assert CLOSING.search(done.stderr.splitlines()[-2])
+    assert done.stderr.splitlines()[-1].startswith("completed in")
+    assert SUMMARY.search(laptop.run_ok("explain", report["id"]))
     assert all(map(fallback.search, (plan, done.stderr, laptop.run_ok("explain", report["id"]))))
     assert len(list(shell.folder.glob("t/*.jpg"))) == 2
     shell(f"meshwit undo {report['id']}")

@@ -108,7 +108,7 @@ def test_a_recipe_that_fails_elsewhere_runs_here(shell):
     (shell.folder / "where").write_text(f'sleep 2; [ "$({WHERE})" = "$HERE" ]')
     (shell.folder / "Makefile").write_text("all: a b\na b:\n\t@echo once; echo x >>$@; sh where\n")
     done = shell(f"HERE=$({WHERE}) meshwit make -j; cat a b")
-    assert done.stdout == "once\nonce\nx\nx\n" and "came back" in done.stderr
+    assert done.stdout == "once\nonce\nx\nx\n" and "came back" in shell.explain()
 
 
 @pytest.mark.long
@@ -143,8 +143,8 @@ def test_cache(shell):
     first = shell("echo 1 >a; echo 2 >b; meshwit make -j --cache; cat *.out").stdout.split()
     second = shell("rm *.out; echo 3 >b; meshwit make -j3 --cache && make -q && cat *.out").stdout.split()
     assert second[:3] == [*first[:2], "3"]
-    explain = re.search(r"meshwit explain \w+", shell("rm b.out; echo 4 >b; meshwit make --cache").stderr)[0]
-    assert ">b.out) missed the cache: b has changed" in shell(explain).stdout
+    shell("rm b.out; echo 4 >b; meshwit make --cache")
+    assert ">b.out) missed the cache: b has changed" in shell.explain()
 
 
 @pytest.mark.long

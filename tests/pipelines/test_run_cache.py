@@ -134,11 +134,6 @@ def shell(desk, request):
     return desk.shell(f"job{id(request)}", "meshwit each --cache")
 
 
-def explain(shell, messages):
-    job = re.search(r"meshwit (?:explain|undo) (\w+)", messages)
-    return shell(f"meshwit explain {job[1]}").stdout if job else messages
-
-
 def compare_with_shell(desk, seed, commands, rounds, mode="times"):
     """Most edits concern a file that the command names."""
     chance, batch, hits = random.Random(seed), CaseBatch(desk, f"seed{seed}", commands, mode), 0
@@ -179,7 +174,7 @@ def test_times_and_earlier_outputs_cause_no_miss(desk, place, mode):
     assert not any(batch.run(place))
     for edit in ("touch in other *.py d d/*.txt bin/* lib/*", "echo stale > out", "rm -rf out log made"):
         batch.edit([edit] * len(batch.commands))
-        assert all(batch.run(place)), edit + explain(batch.shell, batch.messages)
+        assert all(batch.run(place)), edit + batch.shell.explain()
 
 
 @long
@@ -220,7 +215,7 @@ def check_edit_shows(desk, name, commands, setup, edit):
     batch = CaseBatch(desk, name, commands)
     batch.edit([setup] * len(commands))
     batch.run("--here")
-    assert all(batch.run("--here")), explain(batch.shell, batch.messages)
+    assert all(batch.run("--here")), batch.shell.explain()
     before = batch.outputs
     batch.edit([edit] * len(commands))
     batch.run("--here")
@@ -313,7 +308,7 @@ numpy.savetxt("out", numpy.loadtxt("in", ndmin=1))"""
     )
     line = 'each --here "cd $PWD && python main.py" ::: 1'
     done = shell(f"echo 1 > in; {line} 2> /dev/null; touch other; {line}")
-    assert "missed" not in done.stderr and "could not" not in done.stderr, explain(shell, done.stderr)
+    assert "missed" not in (explained := shell.explain()) and "could not" not in done.stderr, explained
 
 
 @long
@@ -322,7 +317,7 @@ def test_a_run_that_builds_and_starts_a_program_is_restored(shell):
     line = "each --here --cache-by content 'gcc -flto {} -o program && ./program' ::: main.c"
     shell("echo '#include <stdint.h>\nint main() {} // eval $x' > main.c")
     done = shell(f"{line} 2> /dev/null; rm program; touch main.c; {line}")
-    assert "1 on cache" in done.stderr, explain(shell, done.stderr)
+    assert "1 on cache" in done.stderr, shell.explain()
 
 
 @long
@@ -357,9 +352,9 @@ def test_a_command_that_was_cut_short_is_not_cached(shell):
 
 @long
 def test_other_requirements_are_a_miss(shell):
-    runs = [shell(f"each {place} '{MARK}; :' ::: 1") for place in ("--requires home", AWAY, AWAY)]
-    assert runs[0].stdout != runs[1].stdout == runs[2].stdout
-    assert "the requirement has changed" in explain(shell, runs[1].stderr)
+    first, second = (shell(f"each {place} '{MARK}; :' ::: 1").stdout for place in ("--requires home", AWAY))
+    assert "the requirement has changed" in shell.explain()
+    assert first != second == shell(f"each {AWAY} '{MARK}; :' ::: 1").stdout
     line = f"meshwit result --wait $(each --detach %s '{MARK}; :' ::: 2)"
     marks = [shell(line % place).stdout for place in ("", "--requires file_view", "")]
     assert marks[1] != marks[0] == marks[2]
@@ -373,7 +368,7 @@ def test_a_miss_is_explained_and_a_restore_is_undone(shell):
     done = shell(f"touch a; echo 3 > b; echo mine > a.out; {line}")
     assert [old == new for old, new in zip(first, done.stdout.split(), strict=True)] == [True, False]
     assert shell.files()["a.out"] == b"1\n"
-    assert "item 2 (b) missed the cache: b has changed" in explain(shell, done.stderr)
+    assert "item 2 (b) missed the cache: b has changed" in shell.explain()
     assert shell(re.search(r"meshwit undo \w+", done.stderr)[0] + "; cat a.out").stdout.endswith("mine\n")
 
 
@@ -389,7 +384,8 @@ def test_variables_and_stdin_count_but_are_not_stored(shell, desk):
     first = run("TOKEN=swordfish WINDOWID=1").stdout
     assert run("TOKEN=swordfish WINDOWID=2").stdout == first
     assert first not in (run("TOKEN=swordfish", "y").stdout, run("TOKEN=swordfish TMUX_PANE=1").stdout)
-    assert "the variable TOKEN has changed" in explain(shell, run("TOKEN=other TMUX_PANE=1").stderr)
+    run("TOKEN=other TMUX_PANE=1")
+    assert "the variable TOKEN has changed" in shell.explain()
     for path in list_stored(desk, "runs"):
         assert not path.stat().st_mode & 0o077
         assert path.parent.name == "digests" or "swordfish" not in repr(decode_run(path.read_bytes()))
@@ -476,8 +472,9 @@ def test_a_busy_device_does_not_hold_up_a_miss(shell):
     busy = shell.start(f"exec meshwit each {AWAY} -u 'echo started; sleep' ::: 600")
     try:
         assert busy.stdout.readline() == "started\n"
-        job = re.search(r"meshwit explain (\w+)", shell("each --requires home echo ::: 1").stderr)[1]
-        assert "completed" in shell(f"meshwit status {job}", code=None).stdout
+        shell("each --title miss --requires home echo ::: 1")
+        assert "missed the cache" in shell.explain()
+        assert "completed" in shell("meshwit status miss", code=None).stdout
     finally:
         busy.terminate()
         shell.finish(busy, None)

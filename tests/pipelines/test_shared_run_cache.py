@@ -32,7 +32,8 @@ def test_only_own_devices_share_results(tmp_path):
         assert first(line % 1).stdout != second(line % 1).stdout
         adopt(*made)
         assert first(line % 200_000).stdout == second(line % 200_000).stdout
-        assert "1 run missed the cache" in second(line % 200_001).stderr
+        second(line % 200_001)
+        assert "item 1 (in) missed the cache" in second.explain()
         scripted = "export MESHWIT_CACHE_IGNORE=session; " + line.replace("xargs seq < {}", "seq $(cat {})") % 5
         assert first(scripted).stdout == second(scripted).stdout
 

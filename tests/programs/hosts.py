@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import subprocess
 import tempfile
 from pathlib import Path
@@ -102,6 +103,14 @@ class Shell:
         out, err = process.communicate(timeout=600)
         assert code in (None, process.returncode), f"{process.returncode}: {out}{err}"
         return subprocess.CompletedProcess(process.args, process.returncode, out, err)
+
+    def explain(self):
+        """What `meshwit explain` says about the latest job."""
+        return self("meshwit explain").stdout
+
+    def count_repeats(self):
+        """The attempts of the latest job that were discarded."""
+        return sum(map(int, re.findall(r"(\d+) attempts? .* had to be repeated", self.explain())))
 
     def files(self):
         """The content of each file, the target of each link, and None for each folder."""

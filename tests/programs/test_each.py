@@ -149,7 +149,7 @@ def test_a_worker_without_a_view_gets_paths_outside_the_folder(caller_has_view):
 @with_copies
 def test_local_only_dependencies_run_locally(elsewhere, pair):
     done = elsewhere("cp /bin/echo ../say; meshwit each ../say ::: x")
-    assert done.stdout == "x\n" and "run 1 uses ../say, a program outside the folder" in done.stderr
+    assert done.stdout == "x\n" and "run 1 uses ../say, a program outside the folder" in elsewhere.explain()
     elsewhere("mkdir ../bin; cp /bin/sleep ../bin/nap")
     with serve_gates(pair) as gates:
         gate = gates.add(elsewhere)

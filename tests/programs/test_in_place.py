@@ -234,7 +234,8 @@ def test_a_python_that_is_named_by_a_relative_path(large):
     large.write({"s.py": "import sys; open(sys.argv[1] + '.out', 'w')"})
     python = os.path.relpath(sys.executable, large.folder)
     job = large.start("each", "--title", "t", f"{python} s.py {{}}", ":::", "a.mov", "b.mov")
-    assert "2 runs ran in place" in job.communicate(timeout=200)[1] and large.undo()["removed"] == 2
+    job.communicate(timeout=200)
+    assert "2 runs ran in place" in large.start("explain").communicate(timeout=200)[0] and large.undo()["removed"] == 2
 
 
 @long

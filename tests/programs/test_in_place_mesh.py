@@ -52,7 +52,7 @@ def test_commits_of_other_devices_are_no_stray_changes(shell, options, end, noti
     done = shell(f"each --title t {options} 'sleep 1; tr a-z A-Z < {{}} > {{.}}.mp4{end}' ::: *.mov")
     assert all((shell.folder / f"c{n}.mp4").read_text() == f"CLIP {n}\n" for n in range(1, RUNS + 1))
     assert len(set((shell.folder / "log").read_text().split())) == 1 + RUNS * ("log" in end)
-    assert 0 < int(re.search(r"(\d+) runs? ran in place", done.stderr)[1]) < RUNS, done.stderr
+    assert 0 < int(re.search(r"(\d+) runs? ran in place", shell.explain())[1]) < RUNS, done.stderr
     assert re.search(notice, done.stderr) if notice else "for more at once" not in done.stderr
     if "scratch" not in end:
         shell("meshwit undo t")
@@ -134,5 +134,5 @@ def test_a_deep_folder_is_completed_at_once(shell, tool):
     for where, repeats in ("home", tool == "tool.py"), ("not home", True):
         done = shell(f"each --title '{where}' -j1 --requires '{where}' python3 {tool} ::: 1 2 3")
         log = shell(f"meshwit logs '{where}' 2>&1").stdout
-        assert done.stdout == "a b c d e f\n" * 3 and "in place" not in done.stderr
+        assert done.stdout == "a b c d e f\n" * 3 and "in place" not in done.stderr + shell.explain()
         assert log.count("it is repeated") == repeats, log

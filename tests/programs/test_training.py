@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from importlib.util import find_spec
 
@@ -50,10 +51,12 @@ def test_group_restarts_from_checkpoint_after_device_loss(tmp_path):
         shell = Shell(tmp_path / "work", made[0])
         (shell.folder / "t.py").write_text(COUNTING)
         process = shell.start("mkdir data; truncate -s 3000000 data/big; meshwit train --requires 'not home' t.py")
-        first = next(line for line in process.stderr if "starting" in line).split(" on d")[1][0]
         wait_for((shell.folder / "state").exists, "the checkpoint arrives")
+        first = re.search(r"processes at the start: 1 on d(\d)", shell.explain())[1]
         made[int(first)].kill()
-        assert shell.finish(process).stdout.endswith("rank 0 of 1 finds 2000000 3000000\n")
+        done = shell.finish(process)
+        assert done.stdout.endswith("rank 0 of 1 finds 2000000 3000000\n")
+        assert done.stderr.count("lost") == 1 and f"restarting the processes without d{first}" in done.stderr
         assert shell.files()["model"] == b"done" and "half" not in shell.files()
 
 

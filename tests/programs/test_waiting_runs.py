@@ -50,7 +50,7 @@ def test_waiting_runs_do_not_repeat_a_miss(shell, setup, tool, code, where, repe
     done = shell(f"each -k --title {shell.folder.name} --requires '{where}' python3 {tool} ::: $(seq {RUNS})")
     assert done.stdout == shell(f"for n in $(seq {RUNS}); do python3 {tool} $n; done").stdout
     log = shell(f"meshwit logs {shell.folder.name} 2>&1").stdout
-    assert log.count("it is repeated") <= repeats_max and "in place" not in done.stderr, log
+    assert log.count("it is repeated") <= repeats_max and "in place" not in done.stderr + shell.explain(), log
 
 
 def test_returned_runs_of_a_grid_step_are_no_failures(shell):

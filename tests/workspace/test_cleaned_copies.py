@@ -98,9 +98,9 @@ def test_a_cleaned_copy_is_replaced(job, tmp_path, is_inside, ages, named):
         clean(copy if is_inside else tmp_path / "scratch", ages)
         assert not (copy / "notes.txt").exists()
 
-    done = job.run(f"MESHWIT_SCRATCH={tmp_path}/scratch meshwit each python work.py ::: {named}", cleaner)
+    job.run(f"MESHWIT_SCRATCH={tmp_path}/scratch meshwit each python work.py ::: {named}", cleaner)
     assert job.shell.files() == job.before | {"out": b"done"}
-    assert "cleaner" in done.stderr
+    assert "cleaner" in job.shell.explain()
     assert len(job.list_attempts()) == 2 and job.shell.folder not in job.list_attempts()
 
 
@@ -124,7 +124,7 @@ def test_a_cleaned_run_that_may_not_repeat_fails(job, tmp_path):
 )
 def test_a_run_deletes_files_itself(job, deleted, options, named, attempts):
     done = job.run(f"DELETED={deleted} meshwit each --title tidy {options} python work.py ::: {named}")
-    assert ("cleaner" in done.stderr) == (attempts > 1 or bool(options))
+    assert ("cleaner" in done.stderr + job.shell.explain()) == (attempts > 1 or bool(options))
     assert job.shell.files().keys() == job.before.keys() - {deleted} | {"out"}
     assert len(job.list_attempts()) == attempts
     job.shell("meshwit undo tidy")
@@ -167,7 +167,7 @@ def test_a_cleaner_on_another_device(tmp_path, line, code):
             assert not (copy / "notes.txt").exists()
 
         done = job.run(line, cleaner, code)
-        assert "cleaner" in done.stdout + done.stderr
+        assert "cleaner" in (shell.explain() if "each" in line else done.stdout + done.stderr)
         assert shell.files() == job.before | ({} if code else {"out": b"done"})
 
 

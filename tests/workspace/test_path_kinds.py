@@ -130,5 +130,14 @@ def test_equal_causes_are_grouped():
 @pytest.mark.parametrize(("lost_s", "has_advice"), [(1, False), (20, True)])
 def test_costly_repeats_get_advice(lost_s, has_advice):
     repeat = LoggedAttempt(1, "d", True, "used a b, which was not sent", reason="UNSENT", path="a b", seconds=lost_s)
-    summary = "\n".join(WastedWork([repeat, LoggedAttempt(1, "d", True, seconds=100)]).summarize())
-    assert "repeated: a b" in summary and ("--with 'a b'" in summary) == has_advice
+    waste = WastedWork([repeat, LoggedAttempt(1, "d", True, seconds=100)])
+    assert "repeated: a b" in "\n".join(waste.explain())
+    assert ["used a b," in line and "--with 'a b'" in line for line in waste.list_warnings()] == [True] * has_advice
+
+
+@pytest.mark.parametrize(("repeats", "has_advice"), [([False], True), ([True], False), ([], False)])
+def test_a_failure_elsewhere_gets_advice_only_if_its_repeat_succeeds(repeats, has_advice):
+    failure = LoggedAttempt(1, "den", True, "failed on den (exit code 1)", reason="FAILURE", seconds=5)
+    waste = WastedWork([failure, *(LoggedAttempt(1, "d", True, seconds=5, has_failed=failed) for failed in repeats)])
+    assert ["--requires home" in line for line in waste.list_warnings(is_confined=True)] == [True] * has_advice
+    assert "had to be checked here" in "\n".join(waste.explain())

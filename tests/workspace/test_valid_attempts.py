@@ -107,7 +107,7 @@ def test_results_outside_the_copy_arrive_here(mesh, code):
 @with_copies
 def test_caches_and_containers_work_on_other_devices(mesh, line):
     done = mesh(f"mkdir -p ~/.cache; seq 8 | each 'sleep 0.5; {line}'")
-    assert " on d1" in done.stderr and "repeated" not in done.stderr
+    assert " on d1" in done.stderr and not mesh.count_repeats()
 
 
 @long
@@ -271,7 +271,7 @@ def test_a_scratch_name_works_in_parallel(shell, ending):
     times = list(map(float, done.stdout.split()))
     spans = sorted(zip(times[::2], times[1::2], strict=True))
     assert sum(later[0] < earlier[1] for earlier, later in itertools.pairwise(spans)) >= 2
-    assert "attempts" not in done.stderr  # one repeat shows that the runs overwrite the file
+    assert "attempts" not in shell.explain()  # one repeat shows that the runs overwrite the file
 
 
 @long
@@ -438,7 +438,7 @@ def test_git_works_in_its_repository(tmp_path, option, overrides):
     shell = make_shell(tmp_path, variables=overrides)
     shell("git init -q; git -c user.name=n -c user.email=n commit -q --allow-empty -m first")
     done = shell(f"each {option} 'git log --format=%s # {{}}' ::: 1 2 3 4 5 6")
-    assert done.stdout == "first\n" * 6 and "in place" not in done.stderr
+    assert done.stdout == "first\n" * 6 and "in place" not in done.stderr + shell.explain()
 
 
 @long

@@ -299,8 +299,6 @@ def each(
             _begin(streams, queue, background, at_home=in_place)
             with Interrupts() as interrupts:
                 job.run(streams, options, retries, halting, lambda: interrupts.count > 0)
-        if interrupts.count:
-            print_message("interrupted: unfinished runs were stopped")
     raise click.exceptions.Exit(ExitCode.CANCELLED if interrupts.count else halting.exit_code)
 
 

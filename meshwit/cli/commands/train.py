@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 import json
 import sys
+import time
+from collections import Counter
 from pathlib import Path
 from typing import Annotated
 
@@ -21,6 +23,7 @@ from meshwit.client.training.python_api import train_attached
 from meshwit.client.training.training_plan import UNSUPPORTED, TrainingPlan
 from meshwit.client.training.training_submission import submit_training
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
+from meshwit.reporting.closing_line import JobTime, format_closing
 
 app = CommandLine()
 
@@ -81,8 +84,10 @@ def _start(plan: TrainingPlan, *, as_json: bool) -> None:
             job = submit_training(plan, print_message)
             print(json.dumps({"id": job}) if as_json else job)
             return
+        began = time.monotonic()
         with contextlib.redirect_stdout(sys.stderr if as_json else sys.stdout):
             devices = train_attached(plan, print_message)
+        print_message(format_closing("completed", JobTime(time.monotonic() - began), devices=Counter(devices)))
         if as_json:
             print(json.dumps({"state": "completed", "devices": devices}))
     except process_group.TrainingError as error:

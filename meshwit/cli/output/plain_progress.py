@@ -22,7 +22,7 @@ class PlainProgress:
     """
 
     def __init__(self, every_s: float = QUIET_S, statements: bool = False) -> None:
-        self.state = ProgressState()
+        self.state = ProgressState(shows_failures=statements)
         if statements:
             self.state.same_error_max = sys.maxsize
         self.every_s = every_s

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable
 
 import msgspec
@@ -50,8 +49,9 @@ class ProgressState(msgspec.Struct):
         lanes: each worker process's activity.
         now_doing: the latest statement or wait message.
         paused: tasks are held back.
-        same_error_max: how many retried items with the same error are reported.
-        failures: counts by error.
+        same_error_max: how often the same warning is shown.
+        shows_failures: each failure gets a line. Otherwise only the final report states its cause.
+        latest_failure: for a display that is erased at the end.
         warnings: those shown so far.
     """
 
@@ -61,7 +61,8 @@ class ProgressState(msgspec.Struct):
     now_doing: str = ""
     paused: bool = False
     same_error_max: int = 3
-    failures: Counter[str] = msgspec.field(default_factory=Counter)
+    shows_failures: bool = False
+    latest_failure: str = ""
     warnings: WarningGroups = msgspec.field(default_factory=WarningGroups)
 
     def fold(self, event: events.JobEvent) -> str:
@@ -106,15 +107,8 @@ class ProgressState(msgspec.Struct):
         return "\n".join(f"[{_source(event)}] {line}" for line in lines)
 
     def _describe_failure(self, event: events.ItemFailed) -> str:
-        """Describe a failed item. Only the first few retries with the same error are reported."""
-        text = format_failure(event.failure)
-        if not event.retried:
-            return f"{text}; giving up"
-        self.failures[event.failure.message] += 1
-        count = self.failures[event.failure.message]
-        if count > self.same_error_max:
-            return ""
-        return f"{text}; retrying{'; further ones are counted at the end' if count == self.same_error_max else ''}"
+        self.latest_failure = f"{format_failure(event.failure)}; {'retrying' if event.retried else 'giving up'}"
+        return self.latest_failure if self.shows_failures else ""
 
     def _resume_job(self) -> None:
         """Drop unfinished steps: the new leader reports them again, perhaps under other numbers."""

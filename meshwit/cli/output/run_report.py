@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterator
 
 from meshwit.cli.output.results import text_lines
-from meshwit.cli.output.terminal import colorize, format_duration, sanitize, wants_color
+from meshwit.cli.output.terminal import colorize, sanitize, wants_color
 from meshwit.cli.result_options import ShownOptions, result_flags
 from meshwit.client.errors import ExitCode
 from meshwit.client.jobs.report import RUN_TIME_CODE, JobReport
@@ -15,7 +15,8 @@ from meshwit.client.jobs.result_folders import remember_out
 from meshwit.lang.compiled_script import CheckedJob, CompiledScript
 from meshwit.lang.diagnostic_output import render
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.outcome import JobError, JobState, Outcome
+from meshwit.outcome import JobError, JobState
+from meshwit.reporting.closing_line import JobTime, format_closing
 
 _EXIT_CODES = {
     JobState.COMPLETED: ExitCode.COMPLETED,
@@ -65,9 +66,7 @@ def print_report(report: JobReport, script: CompiledScript, job: CheckedJob, opt
             print("long results are truncated; --json prints all of them", file=sys.stderr)
         for line in report.notes():
             print(line, file=sys.stderr)
-        if incidents.times and (summary := incidents.times.summarize(report.elapsed_s)):
-            print(summary, file=sys.stderr)
-        print(_format_ending(outcome, report.elapsed_s), file=sys.stderr)
+        print(_format_ending(report), file=sys.stderr)
     code = _EXIT_CODES[outcome.state]
     return ExitCode.FAILED if code is ExitCode.COMPLETED and results.errors else code
 
@@ -94,6 +93,11 @@ def _decision_lines(job: str) -> Iterator[str]:
     yield f"  count it as failed:  meshwit resume {job} --skip"
 
 
-def _format_ending(outcome: Outcome, elapsed_s: float) -> str:
-    word = "in" if outcome.state is JobState.COMPLETED else "after"
-    return f"{colorize(outcome.state.value, _COLORS[outcome.state], sys.stderr)} {word} {format_duration(elapsed_s)}"
+def _format_ending(report: JobReport) -> str:
+    state, incidents = report.outcome.state, report.incidents
+    return format_closing(
+        colorize(state.value, _COLORS[state], sys.stderr),
+        JobTime.from_account(report.elapsed_s, incidents.times),
+        incidents.describe_written(),
+        preposition="in" if state is JobState.COMPLETED else "after",
+    )

@@ -39,8 +39,8 @@ LANES_MAX = 16
 class LiveProgress:
     """Draws on stderr, ten times a second. Events may come from any thread."""
 
-    def __init__(self) -> None:
-        self.state = ProgressState()
+    def __init__(self, *, shows_failures: bool = False) -> None:
+        self.state = ProgressState(shows_failures=shows_failures)
         self.status = ""
         self._began = time.monotonic()
         self._lock = threading.Lock()
@@ -87,6 +87,8 @@ class LiveProgress:
             yield self._draw_steps()
         if not self._ended:
             yield from self._draw_lanes()
+            if self.state.latest_failure and not self.state.shows_failures:
+                yield rich_text.Text(self.state.latest_failure, no_wrap=True, overflow="ellipsis")
             yield rich_text.Text(self._summary(), style="dim", no_wrap=True, overflow="ellipsis")
 
     def _draw_steps(self) -> rich_table.Table:

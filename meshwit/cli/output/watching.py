@@ -98,5 +98,5 @@ def make_watcher(options: ShownOptions) -> AbstractContextManager[Watcher]:
     if options.quiet:
         return nullcontext(QuietWatcher())
     if is_terminal(sys.stderr):
-        return LiveProgress()
+        return LiveProgress(shows_failures=options.watch)
     return nullcontext(PlainProgress(WATCH_S, statements=True) if options.watch else PlainProgress(QUIET_S))

@@ -91,12 +91,12 @@ def _run_job(arguments: Sequence[str], streams: RunStreams, options: CommandOpti
             launcher.catch_signals(partial(_forward, make))
         if make.returncode > 0:
             build.fail(f"exit code {make.returncode}")
-    for line in (summary := build.summarize("command")):
-        print_message(line)
-    if summary and (options.cache or build.fallbacks):
-        print_message(f"for details: meshwit explain {streams.job or streams.folder.token}")
-    if summary and not parallel.is_set() and build.slots > 1:
-        print_message(f"make ran one recipe at a time; with -j it uses all {build.slots} slots")
+    if closing := build.summarize("command"):
+        warnings = build.list_warnings("command")
+        if not parallel.is_set() and build.slots > 1:
+            warnings.append(f"make ran one recipe at a time; with -j it uses all {build.slots} slots")
+        for line in (*warnings, closing):
+            print_message(line)
     return make.returncode
 
 

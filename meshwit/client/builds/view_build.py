@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import time
 from collections import Counter
 
 from meshwit.bench.cores import usable_cores
@@ -15,9 +16,11 @@ from meshwit.client.launching.attached_job import AttachedJob, LocalFallbackErro
 from meshwit.client.launching.command_input import CommandInput
 from meshwit.client.launching.invocation import LaunchedInvocation
 from meshwit.client.launching.stream_relay import StreamRelay
-from meshwit.model.display_text import count_text, list_shares
+from meshwit.model.display_text import count_text
 from meshwit.programs.run_preparation import CommandOptions
+from meshwit.reporting.closing_line import JobTime, format_closing
 from meshwit.system import SYSTEM
+from meshwit.workspace.attempt_log import AttemptLog
 
 
 class ViewBuild:
@@ -25,11 +28,12 @@ class ViewBuild:
 
     Attributes:
         slots: of all devices together, at the start.
-        fallbacks: for each step that came back from the mesh, the cause; it completes "it ...".
     """
 
     def __init__(self, streams: RunStreams, options: CommandOptions) -> None:
-        self.fallbacks: list[str] = []
+        self._began = time.monotonic()
+        self._fallbacks: list[str] = []
+        """For each step that came back from the mesh, the cause; it completes "it ..."."""
         self._streams, self._job = streams, AttachedJob(streams, options, is_build=True)
         self._prefers_launchers = streams.has_home and not options.cache
         self._setting = ProcessSetting(str(streams.folder.folder), SYSTEM.umask(), streams.variables)
@@ -60,25 +64,30 @@ class ViewBuild:
                 else:
                     self._run_in_slot(step, invocation, relay, may_leave=may_leave)
             except LocalFallbackError as cause:
-                self.fallbacks.append(str(cause))
+                self._fallbacks.append(str(cause))
                 self._run_in_slot(step, invocation, relay, may_leave=False)
 
-    def summarize(self, noun: str) -> list[str]:
-        """Where the steps have run; nothing if all were trivial."""
+    def summarize(self, noun: str) -> str:
+        """Return the closing line; empty if all steps were trivial."""
         trivial = self._local.count(StepKind.IMMEDIATE)
         devices = self._job.devices + Counter({self._streams.home or "this device": len(self._local) - trivial})
-        lines = [f"{count_text(devices.total(), noun)}: {list_shares(devices)}"] if devices else []
-        if self.fallbacks:
-            lines.append(f"{len(self.fallbacks):,} came back to this device; the first {self.fallbacks[0]}")
-        return lines + self._job.settlement.waste.summarize(noun)
+        spent = JobTime(time.monotonic() - self._began)
+        return format_closing(count_text(devices.total(), noun), spent, devices=devices) if devices else ""
+
+    def list_warnings(self, noun: str) -> list[str]:
+        """Return the lines that go before the closing line."""
+        return self._job.settlement.waste.list_warnings(noun)
 
     def fail(self, error: str) -> None:
         """Record that the build tool has failed. Steps that ran in their launchers report no status."""
         self._job.fail(error)
 
     def end(self, noun: str) -> None:
-        """End the job, with the summary in its log."""
-        for line in self.summarize(noun):
+        """End the job, with all details in its log and for `meshwit explain`."""
+        settlement, count = self._job.settlement, len(self._fallbacks)
+        details = [f"{count:,} came back to this device; the first {self._fallbacks[0]}"] if count else []
+        AttemptLog(settlement.destination.job).add_notes(details)
+        for line in filter(None, (self.summarize(noun), *details, *settlement.waste.summarize(noun))):
             self._job.main.report(note=line)
         self._job.close()
 

@@ -15,15 +15,7 @@ from meshwit.client.each.command_inputs import CommandInputs
 from meshwit.client.each.expansion.study_inputs import parse_named_values
 from meshwit.client.each.live_printing import LivePrinter
 from meshwit.client.each.options import OutputOptions, parse_jobs
-from meshwit.client.each.printing import (
-    FAILURES_SHOWN,
-    JsonPrinter,
-    RunPrinter,
-    StartPrinter,
-    describe,
-    print_message,
-    summarize_runs,
-)
+from meshwit.client.each.printing import JsonPrinter, RunPrinter, StartPrinter, print_message, summarize_runs
 from meshwit.client.each.read_ahead import RUNS_MAX, ReadAhead
 from meshwit.client.each.run_recorder import RecordFiles, RunRecorder
 from meshwit.client.each.run_records import GrowingTable, Study
@@ -34,13 +26,13 @@ from meshwit.client.each.start_delay import StartDelay
 from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.client.streams import Stream
 from meshwit.files.blob_store import BlobStore, user_folder
-from meshwit.model.display_text import count_text, list_some
-from meshwit.model.time_account import TimeAccount
+from meshwit.model.display_text import list_some
 from meshwit.programs.halting import Halting
 from meshwit.programs.messages import RunReply
 from meshwit.programs.run_preparation import CallerFolder, CommandOptions
 from meshwit.programs.studies import compile_patterns
 from meshwit.programs.templates import Inputs, Template
+from meshwit.reporting.closing_line import JobTime
 from meshwit.workspace.commits.destination import CompletionRecord
 from meshwit.workspace.commits.journal import recover
 from meshwit.workspace.commits.journal_folders import lock_path
@@ -77,7 +69,6 @@ class CommandJob:
         self._store, self._home, self._saved = BlobStore(user_folder()), "", resumed
         self._resumes = resume = output.resume or output.resume_failed
         self._is_continued = resumed is not None
-        self._failures: list[str] = []
         self._renumbered: list[list[str]] = []
         self._succeeded: dict[int, bool] | None = None
         """The runs in the table of a resumed study."""
@@ -203,11 +194,9 @@ class CommandJob:
         if isinstance(printer, LivePrinter):
             printer.watch(streams.read_running)
             if self.output.ungroup:
-                progress.close()  # it would overwrite half a line
+                progress.erase()  # it would overwrite half a line
 
         def ended(run: EndedRun) -> None:
-            if run.reply.exit_code > 0 and len(self._failures) < FAILURES_SHOWN:
-                self._failures.append(f"{describe(run)}: {run.reply.failure}")
             self._starts.end(run)
             printer.add(run)
             progress.ended()
@@ -218,9 +207,10 @@ class CommandJob:
             if not (is_interrupted() or printer.error or halting.is_reached):
                 times = streams.read_times()
         finally:
-            progress.close()
+            progress.erase()
             printer.close()
-            self._summarize(runner, halting, time.monotonic() - began, times)
+            spent = JobTime.from_account(time.monotonic() - began, times)
+            self._summarize(runner, halting, spent, is_interrupted=is_interrupted())
         if self._saved is not None:
             self._saved.release()
             if halting.failed or is_interrupted() or printer.error:
@@ -371,14 +361,12 @@ class CommandJob:
         if self._saved is not None:
             self._saved.add(run)
 
-    def _summarize(self, runner: Runner, halting: Halting, seconds: float, times: TimeAccount | None) -> None:
-        for line in (*self._failures, *runner.notices.summarize()):
+    def _summarize(self, runner: Runner, halting: Halting, spent: JobTime, *, is_interrupted: bool) -> None:
+        for line in runner.notices.conclude():
             print_message(line)
-        if self._skipped:
-            print_message(f"{count_text(self._skipped, 'run')} skipped, as recorded by an earlier job")
-        if times and (summary := times.summarize(seconds)):
-            print_message(summary)
-        print_message(summarize_runs(halting, runner.devices, seconds))
-        if self._study and self._study[1].file.exists():
-            self._study[1].sort()
-            print_message(f"the results are in {self._study[1].file}")
+        table = ""
+        if self._study and self._study.table.file.exists():
+            self._study.table.sort()
+            table = str(self._study.table.file)
+        ending = "interrupted: unfinished runs were stopped" if is_interrupted else ""
+        print_message(summarize_runs(halting, runner.devices, spent, skipped=self._skipped, ending=ending, table=table))

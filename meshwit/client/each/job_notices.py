@@ -1,8 +1,9 @@
-"""What the user learns about where runs work: at once when that becomes known, and in the summary."""
+"""What the user learns about where runs work: at once, at the end of the job, or from `meshwit explain`."""
 
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Iterator
 from typing import Final
 
 from meshwit.client.each.run_streams import RunStreams
@@ -113,31 +114,21 @@ class JobNotices:
         elif reply.observations is None:
             self._has_respelled |= prepared.has_opaque_program
 
-    def summarize(self) -> list[str]:
-        """The lines before the last one of a job."""
-        lines, destination = list(self._streams.borrowed.lines()), self._settlement.destination
-        start = self._settlement.policy.start
-        is_confined = self._has_others and (start.place is not RunPlace.ANYWHERE or not start.may_respell)
-        if waste := self._settlement.waste.summarize(is_confined=is_confined):
-            lines += waste
+    def conclude(self) -> list[str]:
+        """Keep the details for `meshwit explain`, and return the warnings and the hint for undo."""
+        destination, start = self._settlement.destination, self._settlement.policy.start
+        log = AttemptLog(destination.job)
         for name, reason in dict(self._streams.unusable).items():
-            AttemptLog(destination.job).write(LoggedAttempt(0, name, has_view=False, left_out=reason))
-        if waste or self._streams.unusable:
-            subject = "runs" if waste else "unused devices"
-            lines.append(f"for the {subject} and their reasons: meshwit explain {destination.job}")
+            log.write(LoggedAttempt(0, name, has_view=False, left_out=reason))
+        log.add_notes(self._list_details())
+        is_confined = self._has_others and (start.place is not RunPlace.ANYWHERE or not start.may_respell)
+        lines = [*self._streams.borrowed.lines(), *self._settlement.waste.list_warnings(is_confined=is_confined)]
         if self._streams.has_home:  # otherwise no run may work in place
             lines += self._settlement.handling.advise()
-        if self._has_others and self._viewing:
-            lines.append(f"used a file view: {list_some(sorted(self._viewing))}")
-        for obstacle in dict.fromkeys(self._copying.values()) if self._has_others else ():
-            names = sorted(name for name, other in self._copying.items() if other == obstacle)
-            lines.append(f"used copies: {list_some(names)}" + (f" ({obstacle})" if obstacle else ""))
         if notice := self._systems.take_notice():
             lines.append(notice)
         if self._has_respelled:
             lines.append(_RESPELLED)
-        if self._in_place:
-            lines.append(f"{count_text(self._in_place, 'run')} ran in place on this device: {self._why_in_place}")
         if self.leftovers:
             lines.append(f"kept from unfinished runs, and possibly incomplete: {list_some(self.leftovers)}")
         shared = self._supervisor.folder
@@ -150,6 +141,15 @@ class JobNotices:
                 f"for {KEPT_DAYS} days, this reverses {reversible}: meshwit undo {destination.job}"
             )
         return lines
+
+    def _list_details(self) -> Iterator[str]:
+        if self._viewing:
+            yield f"used a file view: {list_some(sorted(self._viewing))}"
+        for obstacle in dict.fromkeys(self._copying.values()):
+            names = sorted(name for name, other in self._copying.items() if other == obstacle)
+            yield f"used copies: {list_some(names)}" + (f" ({obstacle})" if obstacle else "")
+        if self._in_place:
+            yield f"{count_text(self._in_place, 'run')} ran in place on this device: {self._why_in_place}"
 
     def _announce(self, kind: object, message: str) -> None:
         if kind not in self._announced:

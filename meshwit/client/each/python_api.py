@@ -139,6 +139,6 @@ def each(
     with notify_at_end(further, title or "each"):
         runner = Runner(plan, streams, halting)
         runner.run(lambda run: rows.update({run.order: make_row(run)}))
-    for line in runner.notices.summarize():
+    for line in runner.notices.conclude():
         log_warning(line)
     return [row for _, row in sorted(rows.items())]

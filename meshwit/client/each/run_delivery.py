@@ -13,14 +13,8 @@ import msgspec
 
 from meshwit.client.delivery.folder_delivery import deliver_folder, list_notes, read_sets
 from meshwit.client.delivery.recorded_job import RecordedItem, RecordedJob
-from meshwit.client.each.printing import (
-    FAILURES_SHOWN,
-    JsonPrinter,
-    RunPrinter,
-    describe,
-    print_message,
-    summarize_runs,
-)
+from meshwit.client.delivery.recorded_time import read_time
+from meshwit.client.each.printing import JsonPrinter, RunPrinter, print_message, summarize_runs
 from meshwit.client.each.run_recorder import RecordFiles, RunRecorder
 from meshwit.client.each.run_submission import EachDetails
 from meshwit.client.each.runner import EndedRun
@@ -230,17 +224,12 @@ def _summarize(job: RecordedJob, details: EachDetails, runs: list[EndedRun]) -> 
     halting = Halting(details.plan.halt)
     for run in runs:
         halting.count(run.reply.status, len(details.inputs))
-    failures = [f"{describe(run)}: {run.reply.failure}" for run in runs if run.reply.exit_code > 0]
     systems = SystemsUsed(run.reply.system for run in runs).take_notice()
-    for line in filter(None, (*failures[:FAILURES_SHOWN], *list_notes(job), systems)):
+    for line in filter(None, (*list_notes(job), systems)):
         print_message(line)
-    view = next(iter(job.peer.jobs_like(job.id)), None)
-    if view and view.time_summary:
-        print_message(view.time_summary)
-    seconds = view.elapsed_s if view else 0.0
-    print_message(summarize_runs(halting, Counter(run.reply.device for run in runs if run.reply.device), seconds))
-    if details.records.table:
-        print_message(f"the results are in {os.fsdecode((_find_chosen(job) or details.records).table)}")
+    devices = Counter(run.reply.device for run in runs if run.reply.device)
+    table = os.fsdecode((_find_chosen(job) or details.records).table)
+    print_message(summarize_runs(halting, devices, read_time(job), table=table))
     if job.state is JobState.COMPLETED or (halting.is_reached and job.state is JobState.FAILED):
         if halting.failed and halting.exit_code:
             print_message(f"to run what has not succeeded: meshwit resume {job.id}")

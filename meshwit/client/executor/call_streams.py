@@ -371,6 +371,12 @@ class CallStreams:
             [(call, [*map(wrap_buffer, sent)])], labels=() if self.here else [ItemLabel(0, 0, "")]
         )[0]
 
+    @property
+    def job(self) -> str:
+        """The id under which a peer lists the calls; empty without a peer, or before the first call."""
+        with self._lock:
+            return next((stream.id for stream in self._all_streams()), "")
+
     def announce(self, tasks: int) -> Stream:
         """Show that this many tasks are waiting, until the stream is closed. Clusters start peers for them."""
         stream = self._stream(INTERNAL, StreamNeeds())

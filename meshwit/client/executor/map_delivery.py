@@ -14,12 +14,14 @@ from meshwit.blob import Blob
 from meshwit.client import console
 from meshwit.client.delivery.folder_delivery import PartialExportError, deliver_folder, list_notes
 from meshwit.client.delivery.recorded_job import POLL_S, RecordedItem, RecordedJob
+from meshwit.client.delivery.recorded_time import read_time
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.map_results import MapResults, has_succeeded, read_trace
 from meshwit.client.executor.map_reuse import list_own_maps
 from meshwit.model.display_text import count_text, one_line, sanitize
 from meshwit.outcome import JobState
 from meshwit.pycall.pickling.function_globals import DeferredCall
+from meshwit.reporting.closing_line import format_closing
 from meshwit.workspace.paths import display_path
 
 FAILURES_SHOWN: Final = 10
@@ -81,7 +83,7 @@ def report(job: RecordedJob, *, as_json: bool) -> ExitCode:
         if job.error:
             console.say(sanitize(job.error))
         hint = f'in Python: meshwit.fetch("{job.id}")' if len(values) == total else f"continue: meshwit resume {job.id}"
-        console.say(f"{len(values):,} of {count_text(total, 'result')}; {hint}")
+        console.say(format_closing(f"{len(values):,} of {count_text(total, 'result')}", read_time(job), hint))
     if job.state is JobState.CANCELLED:
         return ExitCode.CANCELLED
     return ExitCode.COMPLETED if len(values) == total else ExitCode.FAILED

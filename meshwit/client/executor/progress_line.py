@@ -62,6 +62,13 @@ class ProgressLine:
                 _lines.remove(self)
                 self._write("\n" if self._shown else "")
 
+    def erase(self) -> None:
+        """Take the line off the screen for good, because a closing line follows."""
+        with _lock:
+            if self in _lines:
+                self.clear()
+                _lines.remove(self)
+
     def draw(self) -> None:
         """Show the line as it is now."""
         self._drawn_at = time.monotonic()

@@ -44,9 +44,8 @@ class JobReport(NamedTuple):
         return self.incidents.missing(None if error is None else error.failure, more)
 
     def notes(self, more: str = JSON_LISTS_THEM) -> Iterator[str]:
-        """Lines about saved files, retries, warnings and stale files."""
+        """Lines about conflicts, retries, warnings and stale files."""
         if self.results is not None:
-            yield from self.incidents.describe_written()
             yield from notes(self.results)
         yield from self.incidents.lines()
         yield from older_lines(self.older, more=more)

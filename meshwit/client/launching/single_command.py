@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import time
 from collections.abc import Sequence
 from functools import partial
 from typing import Final
@@ -24,6 +25,7 @@ from meshwit.named_paths.command_needs import CommandNeeds
 from meshwit.programs.portability.git_tools import find_program, with_git_tools
 from meshwit.programs.process import shell_arguments
 from meshwit.programs.run_preparation import CommandOptions
+from meshwit.reporting.closing_line import JobTime, format_closing
 from meshwit.requirements.resources import NO_RESOURCES
 from meshwit.system.standard_streams import is_ready
 from meshwit.workspace.attempt_log import WORKFLOW_VARIABLE, AttemptLog
@@ -61,6 +63,7 @@ def run_command(
         with in_process_peer():
             warn = invocation.warn if is_verbose or os.isatty(2) else lambda _: None
             streams = open_job_streams(command, options, placement, warn, here=False, kind="exec")
+            streams.alert = invocation.warn
             if streams.peer or is_restricted or options.cache:
                 status = _run_job(command, invocation, streams, options, is_live=is_live, is_verbose=is_verbose)
     if status is None:
@@ -85,7 +88,7 @@ def _run_job(
     is_live: bool,
     is_verbose: bool,
 ) -> int:
-    wait_s = PIPE_WAIT_S if options.cache else 0.0
+    began, wait_s = time.monotonic(), PIPE_WAIT_S if options.cache else 0.0
     with (
         streams.use_local_processes(),
         contextlib.closing(AttachedJob(streams, options)) as job,
@@ -109,6 +112,7 @@ def _run_job(
             waste = job.settlement.waste
             for line in waste.summarize() if is_verbose else waste.list_advice():
                 invocation.warn(line)
-        if is_verbose and job.devices:
-            invocation.warn(f"job {streams.job or streams.folder.token} ran on {', '.join(job.devices)}")
+        if is_verbose and job.devices:  # otherwise stderr is the command's own
+            spent, name = JobTime(time.monotonic() - began), f"job {streams.job or streams.folder.token}"
+            invocation.warn(format_closing("1 run", spent, name, devices=job.devices))
         return status

@@ -12,6 +12,7 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.client import console
 from meshwit.client.delivery.recorded_job import RecordedJob, RedoneItem
+from meshwit.client.delivery.recorded_time import read_time
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.render.delivered_frames import FRAMES_FILE, DeliveredFrames
 from meshwit.client.render.frame_saving import rank_last
@@ -51,11 +52,13 @@ def report(job: RecordedJob, *, as_json: bool) -> ExitCode:
     summary = _summaries.get(job) or _summarize_records(job)
     for file in () if as_json else summary.files:
         console.show(sanitize(file))
-    for number, error in sorted(summary.failed.items()):
-        report_failure(number, error)
+    for number in (failed := dict(sorted(summary.failed.items()))):
+        report_failure(number, failed)
     summary.show(as_json=as_json)
     if summary.problem:
         console.say(f"{summary.problem}; to render the rest: meshwit resume {job.id}")
+    elif summary.total:
+        summary.show_closing(read_time(job))
     return summary.exit_code
 
 

@@ -20,6 +20,7 @@ from meshwit.model.durations import format_duration
 from meshwit.model.time_account import TimeAccount
 from meshwit.outcome import JobState
 from meshwit.plugins.blender.render_work import FrameResult
+from meshwit.reporting.closing_line import JobTime, format_closing
 
 FAILED_MAX: Final = 3
 """If this many frames fail before any succeeds, assume a broken scene and skip the rest."""
@@ -69,6 +70,10 @@ class RenderSummary(NamedTuple):
             notes.append(f"moved or deleted after arrival: {count_text(count, 'file')}; for a new copy: {fetch}")
         return notes
 
+    def show_closing(self, spent: JobTime) -> None:
+        """Print the last line of a render that is complete."""
+        console.say(format_closing(count_text(self.total, "frame"), spent))
+
     def show(self, *, as_json: bool) -> None:
         """Print the notes, and the object of `--json`."""
         notes = self.list_notes()
@@ -101,9 +106,11 @@ def summarize(output: RenderOutput, state: JobState, error: str = "") -> RenderS
     )
 
 
-def report_failure(number: int, error: str) -> None:
-    """Report a frame that has failed."""
-    console.say(f"frame {number} failed: {one_line(error, 400)}")
+def report_failure(number: int, failed: Mapping[int, str]) -> None:
+    """Report one of the frames that have failed. Only the first with an error states it."""
+    first = next(other for other, error in failed.items() if error == failed[number])
+    cause = f": {one_line(failed[number], 400)}" if first == number else f" like frame {first}"
+    console.say(f"frame {number} failed{cause}")
 
 
 class RenderProgress:
@@ -129,7 +136,7 @@ class RenderProgress:
                 self._show(saved)
                 self._report(output, sum(file.content.size for file in frame.files))
             elif frame.number in output.failed and not has_failed_before:
-                report_failure(frame.number, output.failed[frame.number])
+                report_failure(frame.number, output.failed)
                 if len(output.failed) >= FAILED_MAX and not output.arrived:
                     return False
         if video := output.encode_video(executor):
@@ -147,11 +154,14 @@ class RenderProgress:
         if count == 1:
             self._first_at = now
         left = total - count - len(output.failed)
-        if not left or (count not in (1, 3) and now < self._reported_at + REPORT_EVERY_S):
+        is_due = now >= self._reported_at + REPORT_EVERY_S
+        if not (left and (is_due or count == 1)):
             return
-        self._reported_at = now
-        left_s = self.estimate() if self.estimate else (now - self._first_at) / max(1, count - 1) * left
-        time_left = f"about {format_duration(left_s)} and " if left_s else ""
-        console.say(f"{count:,} of {total:,} frames; the rest needs {time_left}{size_text(frame_bytes * left)}")
-        if frame_bytes * left > (room := shutil.disk_usage(output.details.work.folder).free):
+        room = shutil.disk_usage(output.details.work.folder).free
+        if is_due or frame_bytes * left > room:
+            self._reported_at = now
+            left_s = self.estimate() if self.estimate else (now - self._first_at) / max(1, count - 1) * left
+            time_left = f"about {format_duration(left_s)} and " if left_s else ""
+            console.say(f"{count:,} of {total:,} frames; the rest needs {time_left}{size_text(frame_bytes * left)}")
+        if frame_bytes * left > room:
             console.say(f"the disk has only {size_text(room)}")

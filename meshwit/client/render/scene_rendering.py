@@ -35,14 +35,14 @@ from meshwit.client.render.scene_reading import (
     store_empty_scene,
     store_inputs,
 )
-from meshwit.model.display_text import count_text, sanitize
-from meshwit.model.durations import format_duration
+from meshwit.model.display_text import sanitize
 from meshwit.model.job_options import JobOptions
 from meshwit.outcome import JobState
 from meshwit.peer.control.views import JobView
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_timeout
 from meshwit.plugins.blender.render_work import RenderDetails, RenderRequest, Work
 from meshwit.plugins.blender.stored_scenes import StoredScene
+from meshwit.reporting.closing_line import JobTime
 
 SCENE_VARIABLES: Final = "BLENDER_OCIO", "OCIO", "MESHWIT_BLENDER"
 """Those that affect how a scene is read."""
@@ -78,10 +78,7 @@ def render_scene(request: RenderRequest, unsaved: Path | None, *, as_json: bool)
         else:
             summary = _render_with_calls(executor, details, stored, queue, progress)
     if summary.total and not summary.problem:
-        elapsed_s = time.monotonic() - began
-        if summary.times and (line := summary.times.summarize(elapsed_s)):
-            console.say(line)
-        console.say(f"{count_text(summary.total, 'frame')} in {format_duration(elapsed_s)}")
+        summary.show_closing(JobTime.from_account(time.monotonic() - began, summary.times))
     return summary
 
 

@@ -34,6 +34,7 @@ from meshwit.peer.protocol.stream_needs import parse_timeout
 from meshwit.pycall.training.ranks import POLL_S, Endpoint, RankSet, run_ranks, survey
 from meshwit.requirements.resources import device_supply
 from meshwit.workspace.ahead.file_capture import LOGS_PREFIX
+from meshwit.workspace.attempt_log import AttemptLog
 
 LOSS_NOTICED_S: Final = 15.0
 """Time for the mesh to find that a device is gone, after its partners have failed."""
@@ -86,9 +87,8 @@ def run_training(
             may_shrink = losses or stored.starts
             members = attempt.gather(plan.min_processes if may_shrink else plan.processes or plan.min_processes, lost)
             try:
-                if not (lost := attempt.run(members, Path(Path(logs).name), stored.starts + losses + failures)):
+                if not (lost := attempt.run(members, Path(Path(logs).name), stored.starts + losses + failures, lost)):
                     return [each.device.name for each in members for _ in range(each.processes)]
-                report(f"lost {', '.join(sorted(lost))}")
                 losses += 1
             except TrainingError as error:
                 if (failures := failures + 1) > options.retries:
@@ -96,7 +96,7 @@ def run_training(
                 report(str(error))
             finally:
                 executor.cancel()
-    raise TrainingError(f"a device was lost after {count_text(plan.restarts, 'restart')}")
+    raise TrainingError(f"{', '.join(sorted(lost))} was lost after {count_text(plan.restarts, 'restart')}")
 
 
 class _Attempt:
@@ -120,7 +120,8 @@ class _Attempt:
             names = [member.device.name for member in members]
             clusters = self._peer and list_growing_clusters(self._peer.folder, options.requires, online, names)
             if not clusters:
-                raise TrainingError(f"the suitable devices have room for {room} of {processes_min} processes")
+                problem = f"the suitable devices have room for {room} of {processes_min} processes"
+                raise TrainingError(problem + _describe_absent(excluded))
             self._report(f"waiting {FOR_CLUSTER} {' or '.join(clusters)}: room for {room} of {processes_min} processes")
             missing = (self._wanted.processes or processes_min) - room
             demand = self._executor._streams.announce(missing * max(1, options.cores))
@@ -169,12 +170,16 @@ class _Attempt:
                     self._executor_on(device).submit(int)
             wait(waiting, CHECK_S)
 
-    def run(self, members: Sequence[_Member], logs: Path, restart: int) -> set[str]:
-        """Run the group; returns the devices that were lost. Raises TrainingError."""
+    def run(self, members: Sequence[_Member], logs: Path, restart: int, absent: Collection[str]) -> set[str]:
+        """Run the group without the devices that were lost last; returns those lost now. Raises TrainingError."""
         shares = ", ".join(f"{each.processes} on {each.device.name}" for each in members)
         if viewing := ", ".join(member.device.name for member in members if member.endpoint.has_view):
             shares += f"; with a file view on {viewing}"
-        self._report(f"{'restarting' if restart else 'starting'} the processes: {shares}")
+        if restart:
+            self._report(f"restarting the processes{_describe_absent(absent)}: {shares}")
+        else:
+            streams = self._executor._streams
+            AttemptLog(streams.part_of or streams.job or streams.id).add_notes([f"processes at the start: {shares}"])
         copying = [member.device.name for member in members if not (member.device.me or member.endpoint.has_view)]
         files, left_out = self._script.files(is_restart=restart > 0) if copying else ([], [])
         if left_out:
@@ -278,6 +283,10 @@ def choose_system(devices: Sequence[PeerView], capacity: Callable[[PeerView], in
         return room, sum(device.score for device in group), any(device.me for device in group)
 
     return max(map(_system, devices), key=rank, default="")
+
+
+def _describe_absent(lost: Collection[str]) -> str:
+    return f" without {', '.join(sorted(lost))}" if lost else ""
 
 
 def _system(device: PeerView) -> str:

@@ -9,9 +9,11 @@ from pathlib import Path
 from meshwit.client import console
 from meshwit.client.delivery.folder_delivery import deliver_folder, list_notes
 from meshwit.client.delivery.recorded_job import RecordedJob
+from meshwit.client.delivery.recorded_time import read_time
 from meshwit.client.errors import ExitCode
 from meshwit.model.display_text import sanitize
 from meshwit.outcome import JobState
+from meshwit.reporting.closing_line import format_closing
 from meshwit.workspace.ahead.file_capture import LOGS_PREFIX
 from meshwit.workspace.paths import remove_tree
 
@@ -37,6 +39,8 @@ def report(job: RecordedJob, *, as_json: bool) -> ExitCode:
         )
     elif job.error:
         console.say(sanitize(f"error: {job.error}"))
+    elif job.state is JobState.COMPLETED:
+        console.say(format_closing(job.state.value, read_time(job)))
     return {JobState.COMPLETED: ExitCode.COMPLETED, JobState.CANCELLED: ExitCode.CANCELLED}.get(
         job.state, ExitCode.FAILED
     )

@@ -371,7 +371,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         undelivered: it has results that have not reached its submitter yet. They do not expire.
         is_arriving: it has ended, and this device is writing them to their destination.
         overdue: names a running item that takes much longer than the finished ones; empty if there is none.
-        time_summary: the closing line of a completed job, with its time on one device and its largest loss.
+        time_summary: for a completed job, its time, the estimate for one device and its largest loss.
         has_timeline: its leader has a timeline, although it is a `program`.
         command, folder: set only if this job was asked for. The device that runs an attached command knows them,
             and so do its owner's devices if the job's folder was sent ahead.
