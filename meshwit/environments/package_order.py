@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from packaging.utils import canonicalize_name
@@ -46,11 +46,12 @@ def rank_packages(inventory: Inventory, modules: Iterable[str], requirements: It
     return needs | dict.fromkeys(optional, Need.OPTIONAL) | dict.fromkeys(used, Need.USED)
 
 
-def describe_left_out(names: Sequence[str], limit: int | None) -> str:
-    """Complete "an item that needs ..." for the packages that are not sent; empty if there are none.
+def describe_limit(limit: int) -> str:
+    """Return the reason for leaving out a package that does not fit."""
+    return f"{LIMIT_VARIABLE} allows {size_text(limit)}"
 
-    Args:
-        limit: None if the other devices have no room.
-    """
-    reason = "the other devices have no room" if limit is None else f"{LIMIT_VARIABLE} allows {size_text(limit)}"
-    return f"a package that was not sent ({list_some(list(names))}; {reason})" if names else ""
+
+def describe_left_out(names: Mapping[str, list[str]]) -> str:
+    """Complete "an item that needs ..." for the packages that are not sent, which are given by their reasons."""
+    groups = "; ".join(f"{list_some(listed)}: {reason}" for reason, listed in names.items() if listed)
+    return groups and f"a package that was not sent ({groups})"

@@ -15,9 +15,12 @@ from types import CodeType, FunctionType
 from typing import Final
 
 from meshwit.named_paths.classifier import NamedPath, PathClassifier, PathPlace
+from meshwit.workspace.path_kinds import is_mere_place
 from meshwit.workspace.paths import locate
 
 _VARYING: Final = re.compile(r"\{[^{}]*\}|%[\d.]*[sd]|\*+")
+_LIKE_PATH: Final = re.compile(r"[^\W_]\**[/\\]|[/\\]\.?[^\W_]|[\w*]\.\w+\Z")
+"""A name beside a separator, or an extension. `f"{a}/{b}"`, `f"{time}s"` and `"model"` have neither."""
 _DEPTH_MAX: Final = 4
 _MISSES_MAX: Final = 32
 """A collection whose first values name nothing is data. Searching all of it would cost a system call per string."""
@@ -52,14 +55,20 @@ def find_function_paths(function: object) -> list[str]:
 
 
 def list_source_patterns(strings: Iterable[str], classifier: PathClassifier) -> Iterator[str]:
-    """Yield a pattern for each of a source's strings that matches a path. `{}`, `%d` and `*` can stand for any name."""
+    """Yield a pattern for each string of a source that is spelled like a path, and matches one.
+
+    `{}`, `%d` and `*` stand for any name. Other strings could match by chance, and cost gigabytes or secrets.
+    """
     for string in strings:
-        parts = _VARYING.split(string)
-        is_name = any(map(str.isalnum, "".join(parts)))  # unlike the string in `name.split(".")` or `f"{a}/{b}"`
-        named = classifier.classify("*".join(parts)) if is_name else None
-        if named is None or named.place is PathPlace.KERNEL:
+        spelled = _VARYING.sub("*", string)
+        named = classifier.classify(spelled) if _LIKE_PATH.search(spelled) else None
+        if named is None or named.place is PathPlace.KERNEL or named.path == ".":
             continue
-        if any(glob.iglob(_escape_names(str(locate(classifier.folder, named.path))))):
+        file = locate(classifier.folder, named.path)
+        is_hidden = named.place is PathPlace.INSIDE and "/." in "/" + named.path
+        fixed = next(folder for folder in (file, *file.parents) if "*" not in folder.as_posix())
+        is_in_place = named.place is PathPlace.OUTSIDE and is_mere_place(fixed, classifier.folder)
+        if not (is_hidden or is_in_place) and any(glob.iglob(_escape_names(str(file)))):
             yield _escape_names(named.path)
 
 

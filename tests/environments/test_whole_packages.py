@@ -59,7 +59,7 @@ def test_the_queue_has_all_recorded_files_of_a_python_and_no_others(tmp_path):
     queue.note_used([bytes(packages / "traced/__init__.py")])
     taken = {}
     while package := queue.peek():
-        queue.remove(package, is_sent=True)
+        queue.remove(package)
         taken[package.files.name] = package.files.files
     assert list(taken) == ["used", "traced", library := f"Python {python.version}", "small", "large"]
     assert [package.files.name for package in queue.left_out] == ["copied"]

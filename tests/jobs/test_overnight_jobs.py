@@ -250,7 +250,7 @@ def test_what_does_not_fit_is_named_and_waits(desk, mesh, is_imported):
         shell, expected = prepare(desk, mesh, night := Night(TEXTS, "python t.py {}", {"t.py": source}))
         assert (PROMISE in submit_each(shell, night, TOMORROW).stderr) != is_imported
         submitted = submit_each(shell, night)
-        assert PROMISE in submitted.stderr and "not sent (atlas; MESHWIT_PACKAGE_LIMIT" in submitted.stderr
+        assert PROMISE in submitted.stderr and "not sent (atlas: MESHWIT_PACKAGE_LIMIT" in submitted.stderr
         mesh.switch_off()
         job = submitted.stdout.strip()
         assert "atlas" in mesh.wait_for_state(job, "held", mesh.box)["held_question"]

@@ -14,10 +14,10 @@ from meshwit.events import Progressed
 from meshwit.files.blob_store import BlobStore
 from meshwit.lang.check.checker import compile_script
 from meshwit.model.delivery import DeliveryTerms, NamedProgram, ScriptDetails
-from meshwit.peer.delivery.named_programs import find_software
+from meshwit.peer.delivery.named_programs import find_software, relies_on_installed
 from meshwit.peer.delivery.readiness import Obstacle, SentSoftware, find_obstacle, is_long
 from meshwit.peer.delivery.script_inputs import ScriptInputs, list_requirements
-from meshwit.pycall.interpreters.started_commands import find_commands
+from meshwit.pycall.interpreters.source_strings import find_commands
 from meshwit.workspace.ahead.manifest import FolderManifest
 from meshwit.workspace.ahead.outside_inputs import find_outside_inputs
 from tests.accounts import PATH
@@ -31,7 +31,9 @@ PYTHON_SCRIPT = '''#!/usr/bin/env python
 def main(name):  # not private
     import msgspec, late
     print("sort", "/proc/cpuinfo", name.split("."), f"{name}/{name}", "[a-z]*", "~")
-    return open(f"TOP/models/{name}.bin"), "~/tables"
+    print(f"{name}s", {"models": 1}, {".git", ".env", ".git/config"}, f"/tmp/{name}", f"~/{name}")
+    print(os.path.join("large", name), Path.home() / "secret" / "only", "TOP/secret/" + name + ".txt")
+    return open(f"TOP/models/{name}.bin"), Path.home() / "tables"
 '''
 
 
@@ -51,7 +53,7 @@ def test_a_job_is_long_by_its_low_estimate_or_its_age(elapsed_s, low_s, expected
         (GRADE, NAMED, False, False, False),
         (GRADE, NOTHING, True, False, True),
         (PERL, NOTHING, True, True, True),
-        (PERL, NAMED, True, True, True),
+        (PERL, NAMED, True, True, False),
         (PERL, NOTHING, False, True, False),
         (PERL, NAMED, False, True, False),
         (PYTHON, NOTHING, True, True, False),
@@ -71,6 +73,17 @@ def test_nothing_is_promised_while_packages_are_on_their_way():
     terms, sent = DeliveryTerms("each", programs=[PERL]), SentSoftware(True, {b"perl"}, is_pending=True)
     assert find_obstacle(terms, sent, set(), has_views=True).is_temporary
     assert not find_obstacle(terms, sent, set(), has_views=False).reason
+
+
+def test_half_an_installation_does_not_hide_that_of_the_standby():
+    assert relies_on_installed([PERL]) and not relies_on_installed([GRADE, PERL])
+    assert not relies_on_installed([PYTHON._replace(is_system=True)])
+
+
+def test_before_any_run_the_promise_for_python_has_a_caveat():
+    terms, sent = DeliveryTerms("each", programs=[PYTHON]), SentSoftware(True, whole={b"python"})
+    assert "nothing names" in find_obstacle(terms, sent, set(), has_views=True).caveat
+    assert find_obstacle(terms, sent._replace(traced={b"python"}), set(), has_views=True) == Obstacle()
 
 
 def test_another_device_may_lack_the_packages_of_an_installed_python():
@@ -113,7 +126,8 @@ def test_only_the_strings_that_reach_a_start_are_commands(source, expected):
 @pytest.mark.skipif(sys.platform != "linux", reason="uses the programs of Linux")
 @pytest.mark.parametrize("command", ["python main.py a", "nice python -u -W error main.py", "./main.py", "./wrap.sh"])
 def test_a_python_script_names_its_modules_programs_and_paths(tmp_path, command):
-    for name in ("job/private", "job/a.csv", "tables/a", "models/1.bin", "secret/a", "logo.png"):
+    inside = ("job/private", "job/a.csv", "job/models/a", "job/large/a", "job/.env", "job/.git/config")
+    for name in (*inside, "tables/a", "models/1.bin", "secret/a", "secret/only", "logo.png"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text("x")
     (folder := tmp_path / "job").joinpath("main.py").write_text(PYTHON_SCRIPT.replace("TOP", str(tmp_path)))
@@ -126,8 +140,8 @@ def test_a_python_script_names_its_modules_programs_and_paths(tmp_path, command)
     found = find_software([command], folder, {"PATH": PATH, "HOME": str(tmp_path)})
     assert found.modules == ["msgspec"]
     assert {b"gzip", b"rev"} <= (words := {each.word for each in found.programs}) and b"sort" not in words
-    outside = [f"{tmp_path}/{name}" for name in ("logo.png", "models", "models/*.bin", "tables")]
-    assert found.patterns == [*outside, "late.py", "main.py"]
+    outside = [f"{tmp_path}/{name}" for name in ("logo.png", "models/*.bin", "secret/only", "tables")]
+    assert found.patterns == [*outside, "large/*", "late.py", "main.py"]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="uses the programs of Linux")

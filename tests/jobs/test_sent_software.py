@@ -14,7 +14,7 @@ time.sleep(0.6)
 source = pathlib.Path(sys.argv[1])
 factor = json.loads((pathlib.Path.home() / ".config/factor").read_text())
 if source.name == "19":
-    factor = int((pathlib.Path.home() / "rare").read_text())
+    factor = int((pathlib.Path.home() / "erar"[::-1]).read_text())
 (source.parent.parent / "out" / source.name).write_text(f"{factor * int(source.read_text())}\\n")
 """
 
@@ -57,6 +57,24 @@ def test_a_program_that_no_run_has_reached_yet(is_bare, late):
         mesh.switch_on()
         mesh.wait_for_delivery(job)
         assert shell("zcat a.gz b.gz").stdout == "a\nb\n"
+
+
+@pytest.mark.long
+def test_a_scheduled_job_uses_the_installation_of_its_standby():
+    with desk_of(2, *OPTIONS, prepare=lambda desk: desk.configure(desk.devices[1], is_bare=False)) as desk:
+        mesh = LaptopMesh(desk.devices, desk.shell)
+        shell = mesh.shell()
+        (shell.folder / "t.pl").write_text('print `uname`, -e "/var/lib/dpkg/status" ? "" : "", @ARGV')
+        submitted = shell(f"each --detach {TOMORROW} 'perl t.pl {{}} > {{}}.out' ::: a")
+        assert "may be switched off" in submitted.stderr
+        mesh.switch_off()
+        with mesh.client(mesh.box) as client:
+            client.resume_job(job := submitted.stdout.strip())
+        view = mesh.wait(job, lambda view: view["state"] in ("held", "completed"), mesh.box)
+        assert view["state"] == "completed", view["held_question"]
+        mesh.switch_on()
+        mesh.wait_for_delivery(job)
+        assert shell("cat a.out").stdout == shell("perl t.pl a").stdout
 
 
 @pytest.mark.long

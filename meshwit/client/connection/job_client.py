@@ -64,6 +64,8 @@ OnNotDone = Callable[[str, str], None]
 
 ANSWER_TIMEOUT_S: Final = 60.0
 """Until a job is accepted; a peer that may be busy compiles the script first."""
+SOFTWARE_TIMEOUT_S: Final = 1800.0
+"""The same for a scheduled job with programs, whose packages the peer reads first."""
 ATTACH_TIMEOUT_S: Final = 90.0
 """Until a job is found in the mesh."""
 WAIT_SLICE_S: Final = 0.5
@@ -368,6 +370,8 @@ def send_request(connection: WebSocket, asked: Submit | Attach | Plan | OpenStre
         hint = "pass large values as files"
         raise ArgumentsRefusedError(f"the parameters take {len(message):,} bytes, at most {MESSAGE_BYTES_MAX:,}", hint)
     done, timeout_s = ("found", ATTACH_TIMEOUT_S) if isinstance(asked, Attach) else ("started", ANSWER_TIMEOUT_S)
+    if isinstance(asked, Submit) and asked.queue.is_scheduled and asked.delivery and asked.delivery.programs:
+        timeout_s = SOFTWARE_TIMEOUT_S
     try:
         connection.send(message)
         return receive_message(connection, timeout_s)

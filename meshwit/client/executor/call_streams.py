@@ -231,6 +231,7 @@ class CallStreams:
         self._codec = installed().codec(self._blobs.wire_type())
         self._durations = CallDurations()
         self._has_other_members = self._has_old_members = False
+        self._own_slots = 0
         self._shared = SharedFunctions()
         self._broken = ""
         self._closed = False
@@ -548,7 +549,9 @@ class CallStreams:
         """Open a stream on which `size` calls run at a time. Only an open stream shows how many slots it has."""
         needs = self._restrict(needs, [self._find_context(form, snapshot).initializer])
         stream = self._open_stream(form, needs, snapshot)
-        if shared := share_slots(needs, size, stream.slots, self._peer):
+        # In a large mesh, a new stream knows only the first few devices.
+        slots = stream.slots if needs.requires else max(stream.slots, self._own_slots)
+        if shared := share_slots(needs, size, slots, self._peer):
             stream.close()
             needs, stream = shared, self._open_stream(form, shared, snapshot)
             stream.window_min = size
@@ -590,6 +593,7 @@ class CallStreams:
                 calling, python=python, view=view, local_paths=self.local_paths, process=os.getpid()
             )
             self._has_other_members = len(members) > 1
+            self._own_slots = sum(each.slots for each in members if each.state == "alive" and (each.own or each.me))
             self._has_old_members = any(member.version in _OLD_VERSIONS for member in members)
             if view is not None and self._has_other_members:
                 calling = msgspec.structs.replace(calling, loaded_files=pack_loaded_files())

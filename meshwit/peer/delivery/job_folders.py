@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import logging
 import os
+import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -62,12 +63,14 @@ from meshwit.workspace.file_view.availability import FILE_VIEW, is_wanted
 from meshwit.workspace.paths import remove_tree, status_of
 
 if TYPE_CHECKING:
-    from meshwit.peer.delivery import software_sending
+    from meshwit.peer.delivery import named_programs, software_sending
 else:
+    named_programs = lazy_module("meshwit.peer.delivery.named_programs")
     software_sending = lazy_module("meshwit.peer.delivery.software_sending")
 
 TRACE_EVERY_S: Final = 0.7
 WAIT_S: Final = 0.5
+OFFER_AGAIN_S: Final = 30.0
 READING_SHARE: Final = 0.2
 """The share of the time in which the folder of a running job is read. More would slow its tasks down."""
 _READING_TURN_S: Final = 0.05
@@ -282,56 +285,57 @@ class JobFolders:
         """Add its software to the terms of a scheduled job, which may start without any run on this device."""
         if terms.programs is None or terms.manifest is None or terms.starts_at_home:
             return terms
-        if not (is_wanted(variables) and any(map(self._sending.can_share_software, self._list_own_peers()))):
+        able = list(filter(self._sending.can_share_software, self._list_own_peers()))
+        if not (able and is_wanted(variables)) or named_programs.relies_on_installed(terms.programs):
             return terms
         try:
-            sending = await self._begin_sending(StoredContent(*terms.manifest), terms, variables)
+            room = max(await self._sending.ask_for_room(able))  # it is kept by those that accept it
+            sending = await self._begin_sending(StoredContent(*terms.manifest), terms, variables, room)
             return await asyncio.to_thread(sending.complete_terms, terms)
         except (OSError, ValueError) as reason:
             raise PeerError(f"the job's programs cannot be sent ahead: {reason}") from None
 
     async def _begin_sending(
-        self, base: StoredContent, terms: DeliveryTerms, variables: Mapping[str, str], *, has_room: bool = True
+        self, base: StoredContent, terms: DeliveryTerms, variables: Mapping[str, str], room: int
     ) -> software_sending.SoftwareSending:
-        private = self._list_private()
+        engine, private = self._engine, self._list_private()
         return await asyncio.to_thread(
-            lambda: software_sending.SoftwareSending(self._engine, base, terms, variables, private, has_room=has_room)
+            lambda: software_sending.SoftwareSending(engine, base, terms, variables, private, room)
         )
 
     async def _send_software(self, job: str, opened: _OpenFolder, base: StoredContent, terms: DeliveryTerms) -> None:
-        trace, variables = opened.setup.trace, opened.setup.variables
+        trace = opened.setup.trace
         assert trace is not None
-        while not (
-            (terms.programs is not None or trace.exists())
-            and any(map(self._sending.can_share_software, self._sending.list_ready(job)))
-        ):
+        while not any(map(self._sending.can_share_software, self._sending.list_ready(job))):
             await asyncio.sleep(TRACE_EVERY_S)
-        opened.is_sending_software = opened.awaits_software = True
+        opened.awaits_software = terms.programs is not None
+        while not trace.exists() and (terms.programs is None or named_programs.relies_on_installed(terms.programs)):
+            opened.software = SentSoftware()
+            await asyncio.sleep(TRACE_EVERY_S)
+        opened.is_sending_software, opened.software = True, SentSoftware(is_pending=True)
         try:
-            await self._follow_trace(job, opened, await self._begin_sending(base, terms, variables))
-            # The standbys have no room for whole packages, but may have enough for the files that runs use.
-            await self._follow_trace(job, opened, await self._begin_sending(base, terms, variables, has_room=False))
+            room = min(await self._sending.ask_for_room(self._sending.list_ready(job)), default=sys.maxsize)
+            await self._follow_trace(job, opened, await self._begin_sending(base, terms, opened.setup.variables, room))
         except (OSError, ValueError) as reason:
             opened.is_sending_software = opened.awaits_software = False
             opened.software = SentSoftware(unsent=f"its programs cannot be sent ahead ({reason})")
             _log.warning("the programs of the job %s cannot be sent ahead: %s", job, reason)
 
     async def _follow_trace(self, job: str, opened: _OpenFolder, sending: software_sending.SoftwareSending) -> None:
-        """Send software for as long as this peer leads a job. Returns only if its standbys refuse packages."""
+        """Send software for as long as this peer leads a job."""
         trace, sent_size = opened.setup.trace, 0
         assert trace is not None
         while True:
             if (size := status.st_size if (status := status_of(trace)) else 0) == sent_size and not sending.has_more:
-                opened.is_sending_software, opened.awaits_software = False, size == 0
+                # Python may be importing for a while before it opens a model or its settings.
+                is_early = size == 0 or (bool(opened.software.whole) and opened.software.traced is None)
+                opened.is_sending_software, opened.awaits_software = False, is_early
                 await asyncio.sleep(TRACE_EVERY_S)
                 continue
             opened.is_sending_software, sent_size = True, size
             sets = await asyncio.to_thread(_take_software, sending, opened.setup)
             if blobs := list_package_blobs(sets):
-                opened.software = opened.software._replace(is_pending=True)
-                if refusal := await self._sending.offer_to_standbys(job, blobs):
-                    _log.warning("the packages of the job %s cannot be sent ahead: %s", job, refusal)
-                    return
+                await self._offer_packages(job, opened, blobs)
             self.record_changes(job)  # the changes that it may have seen come first
             opened.unrecorded += sets
             self.record_changes(job)
@@ -340,6 +344,16 @@ class JobFolders:
             opened.software = software
             if not sending.has_more:
                 await asyncio.sleep(TRACE_EVERY_S)
+
+    async def _offer_packages(self, job: str, opened: _OpenFolder, blobs: list[BlobRef]) -> None:
+        """Return once a standby has them. Its link may come back, and its owner may make room."""
+        while True:
+            opened.is_sending_software, opened.software = True, opened.software._replace(is_pending=True, unsent="")
+            if not (refusal := await self._sending.offer_to_standbys(job, blobs)):
+                return
+            opened.is_sending_software = False
+            opened.software = opened.software._replace(unsent=f"its packages cannot be sent ahead ({refusal})")
+            await asyncio.sleep(OFFER_AGAIN_S)
 
     # --- a job that is running already; see `job_protection` ---------------------------------------------------------
 

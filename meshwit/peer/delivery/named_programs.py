@@ -72,6 +72,15 @@ def is_python(program: NamedProgram) -> bool:
     return INTERPRETER.fullmatch(os.path.basename(os.fsdecode(program.file))) is not None
 
 
+def relies_on_installed(programs: Sequence[NamedProgram]) -> bool:
+    """Whether only a run can complete a job's software, of which a standby may have its own installation.
+
+    Sending a part of it before that run would hide that installation.
+    """
+    is_of_system = all(program.is_system or program.is_in_folder for program in programs)
+    return is_of_system and not all(program.is_standalone or is_python(program) for program in programs)
+
+
 class _ProgramSearch:
     def __init__(self, folder: Path, variables: Mapping[str, str], inputs: Container[str]) -> None:
         self.found: dict[str, NamedProgram | None] = {}
@@ -122,7 +131,7 @@ class _ProgramSearch:
         self.modules.update(python.packages)
         sources = (self._classifier.classify(path) for path in (*python.files, *python.own.values()))
         self.patterns.update(glob.escape(named.path) for named in sources if named)
-        self.patterns.update(list_source_patterns(python.strings, self._classifier))
+        self.patterns.update(list_source_patterns(python.paths, self._classifier))
         for string in python.commands:
             # The others are single arguments, or the ends of commands.
             if (words := string.strip(" |;&").split()) and self._is_program(words[0]):

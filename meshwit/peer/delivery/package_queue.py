@@ -24,12 +24,13 @@ from meshwit.workspace.paths import display_path, is_code, parents
 
 @dataclass(slots=True, eq=False)
 class QueuedPackage:
-    """A package that is waiting, has been sent, or has been left out."""
+    """A package that is waiting, has been sent, or has been left out for a `reason`."""
 
     files: PackageFiles
     need: Need
     size: int
     is_sent: bool = False
+    reason: str = ""
 
 
 class PackageQueue:
@@ -83,7 +84,9 @@ class PackageQueue:
             module for file, module in samples.items() if file not in self._owners and module.isidentifier()
         }:
             need = Need.USED if module in used else Need.UNKNOWN
-            self.left_out.append(QueuedPackage(PackageFiles(module, ()), need, 0))
+            self.left_out.append(
+                QueuedPackage(PackageFiles(module, ()), need, 0, reason="no installer has recorded it")
+            )
 
     def note_used(self, files: Iterable[bytes], programs: Set[bytes] = frozenset()) -> None:
         """Move the packages with these real paths to the front. `programs` is as for `find_owners`."""
@@ -102,7 +105,8 @@ class PackageQueue:
         # In `~/.local/share`, a program keeps the data of its user.
         tops = [top for top in list_resource_folders({program, *beside}) if b"/.local/share/" not in top]
         for top in tops:
-            self._add(collect_files(display_path(top), walk_files(top)), Need.OPTIONAL)
+            visible = (file for file in walk_files(top) if b"/." not in file.removeprefix(top))
+            self._add(collect_files(display_path(top), visible), Need.OPTIONAL)
         return [folder for top in tops for folder, _, _ in os.walk(top)]
 
     def find_owner(self, file: bytes) -> QueuedPackage | None:
@@ -113,11 +117,11 @@ class PackageQueue:
         """Return the next package. Among equally needed ones it is the smallest, so that few are left out."""
         return min(self._waiting, key=lambda package: (package.need, package.size), default=None)
 
-    def remove(self, package: QueuedPackage, *, is_sent: bool) -> None:
-        """Note that a package has been sent, or left out."""
+    def remove(self, package: QueuedPackage, reason: str = "") -> None:
+        """Note that a package has been sent, or left out for a reason."""
         self._waiting.remove(package)
-        package.is_sent = is_sent
-        if not is_sent:
+        package.is_sent, package.reason = not reason, reason
+        if reason:
             self.left_out.append(package)
 
     def _add(self, files: PackageFiles, need: Need) -> None:

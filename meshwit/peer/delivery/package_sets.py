@@ -29,7 +29,7 @@ def store_package(files: Mapping[bytes, bytes], store: BlobStore) -> ChangeSet:
     """Return the set for some files, which are given by the paths of their entries. Raises OSError."""
     statuses = {}
     for path, file in files.items():
-        with contextlib.suppress(FileNotFoundError):
+        with contextlib.suppress(OSError):
             statuses[path] = os.lstat(file)
     versions = [
         (path, each.st_ino, each.st_size, each.st_mtime_ns, each.st_ctime_ns) for path, each in statuses.items()

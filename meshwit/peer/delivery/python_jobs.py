@@ -79,7 +79,10 @@ class PythonJobs:
             raise PeerError("that device has another owner")
         lacking: list[str] = await asyncio.to_thread(_sent_packages.list_lacking, survey.pins, survey.python)
         has_view = survey.view_arch and not explain_copying(self._engine.capabilities, survey.view_arch)
-        if has_view and sum(pin.size for pin in survey.pins if pin.name in lacking) > AT_ONCE_BYTES_MAX:
+        size = sum(pin.size for pin in survey.pins if pin.name in lacking)
+        if has_view and size > AT_ONCE_BYTES_MAX:
+            return []
+        if min(size, survey.bytes_max) > await self._deliveries.sending.measure_room():
             return []
         return lacking
 

@@ -86,18 +86,18 @@ def find_obstacle(
     if has_views and sent.is_pending:
         return SENDING
     if not (has_views and sent.has_named):
-        return _find_obstacle_of_copies(terms, terms.programs, missing)
+        obstacle = _find_obstacle_of_copies(terms, terms.programs, missing)
+        return obstacle._replace(is_temporary=has_views) if obstacle.reason else obstacle
     unknown = [program for program in terms.programs if not (program.is_standalone or program.word in sent.whole)]
-    if unknown and sent.traced is None:
-        # A run that lacks a file of the system's packages is repeated in a copy, with those of its device.
-        may_use_copies = all(program.is_system or program.is_in_folder for program in terms.programs)
-        if not may_use_copies or _find_obstacle_of_copies(terms, terms.programs, missing).reason:
+    if sent.traced is None:
+        if unknown:
             return Obstacle(_describe_unknown(unknown[0]), is_temporary=True)
-        return Obstacle()
-    covered = sent.packaged & (sent.traced or set())
-    partial = [f"`{display_path(each.word)}`" for each in unknown if each.is_called and each.word not in covered]
-    caveats = [sent.left_out, f"files of {list_some(partial)} that no run has used yet" if partial else ""]
-    return Obstacle(caveat=", or ".join(filter(None, caveats)))
+        unforeseen = "a file outside the job's folder that nothing names" if sent.whole else ""
+    else:
+        covered = sent.packaged & sent.traced
+        partial = [f"`{display_path(each.word)}`" for each in unknown if each.is_called and each.word not in covered]
+        unforeseen = f"files of {list_some(partial)} that no run has used yet" if partial else ""
+    return Obstacle(caveat=", or ".join(filter(None, (sent.left_out, unforeseen))))
 
 
 def _find_obstacle_of_copies(terms: DeliveryTerms, programs: Sequence[NamedProgram], missing: Set[bytes]) -> Obstacle:

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import shutil
+import sys
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
@@ -26,6 +27,7 @@ from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.takeover_handler import CannotLeadError
 from meshwit.requirements.expressions import parse_requirement
+from meshwit.workspace.ahead.manifest import find_room
 from meshwit.workspace.file_view.availability import FILE_VIEW
 
 _OFFERED_MAX: Final = 10_000
@@ -33,6 +35,8 @@ _OFFERED_MAX: Final = 10_000
 _OFFER_S: Final = 86_400.0
 """The files of a job can take hours. A stalled transfer or a lost link ends the request by itself."""
 _GIVE_WAY_S: Final = 0.05
+_ADMISSION_WAIT_S: Final = 1.0
+"""How long each blob of a new job's packages gives way. If higher, a busy device may never store that job."""
 _ANSWERS_MAX: Final = 256
 """Answers about programs that are remembered; a forgotten one costs a request."""
 
@@ -54,6 +58,7 @@ class InputSending:
         self._replication.is_own, self._replication.admit = engine.mesh.is_own, self.admit
         engine.services.calls.serve("received-bytes", str, self._count_received)
         engine.services.calls.serve("offered-files", _OfferedFiles, self._fetch_offered)
+        engine.services.calls.serve("package-room", object, self._report_room)
         engine.services.calls.serve("missing-programs", list[bytes], self._list_missing_here)
 
     async def admit(self, spec: JobSpec, holders: Sequence[PeerId]) -> None:
@@ -71,7 +76,8 @@ class InputSending:
         self._receiving[spec.id] = blobs
         try:
             for blob in spec.delivery.package_blobs if spec.delivery else ():
-                await self._give_way(blob)
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(self._give_way(blob), _ADMISSION_WAIT_S)
                 if await engine.services.blobs.fetch([blob], holders):
                     break
             if failure := await engine.services.blobs.fetch(blobs, holders):
@@ -163,6 +169,23 @@ class InputSending:
         if not self._engine.mesh.is_own(peer):
             raise PeerError("belongs to another person")
         return await asyncio.to_thread(lambda: [word for word in words if not shutil.which(os.fsdecode(word))])
+
+    async def ask_for_room(self, peers: Iterable[PeerId]) -> list[int]:
+        """Return the bytes of packages that each peer has room for. One that does not say may have any number."""
+        rooms = dict.fromkeys(peers, sys.maxsize)
+        for peer in filter(self.takes_packages, rooms):
+            with contextlib.suppress(PeerError):
+                rooms[peer] = await self._engine.services.calls.call(peer, "package-room", None, int, 2.0)
+        return list(rooms.values())
+
+    async def _report_room(self, peer: PeerId, _: object) -> int:
+        if not self._engine.mesh.is_own(peer):
+            raise PeerError("belongs to another person")
+        return await self.measure_room()
+
+    async def measure_room(self) -> int:
+        """Return the bytes of packages that this device can store and lay out, beside the inputs of their job."""
+        return await asyncio.to_thread(find_room, self._engine.blobs.folder, has_standby=True)
 
     async def offer_to_standbys(self, job: str, blobs: list[BlobRef]) -> str:
         """Send blobs slowly that the job is about to refer to. Returns the error if every standby refuses them.

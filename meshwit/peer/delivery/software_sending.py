@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from meshwit.environments.package_files import PackageFiles, list_bytecode, walk_files
-from meshwit.environments.package_order import Need, describe_left_out, find_limit
+from meshwit.environments.package_order import Need, describe_left_out, describe_limit, find_limit
 from meshwit.lazy import lazy_module
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.peer.delivery.named_programs import is_python
@@ -36,6 +36,7 @@ _sent_software = lazy_module("meshwit.workspace.file_view.sent_software")
 
 BATCH_BYTES: Final = 200 * 10**6
 """Packages that are not known to be used go in such batches, so that the first runs can still change their order."""
+_IGNORED: Final = ".meshwitignore lists it"
 
 
 class SoftwareSending:
@@ -44,7 +45,7 @@ class SoftwareSending:
     Args:
         base: the manifest of the job's folder.
         private: folders that are never sent.
-        has_room: the standbys accept whole packages.
+        room: the bytes of whole packages that the standbys accept.
     """
 
     def __init__(
@@ -54,16 +55,15 @@ class SoftwareSending:
         terms: DeliveryTerms,
         variables: Mapping[str, str],
         private: Sequence[Path],
-        *,
-        has_room: bool,
+        room: int,
     ) -> None:
-        manifest, room = load_manifest(base, engine.blobs), find_room(engine.blobs.folder, has_standby=True)
+        manifest, own_room = load_manifest(base, engine.blobs), find_room(engine.blobs.folder, has_standby=True)
         exported = _sent_software.ExportedFiles(manifest.folder, variables, private)
-        self._survey = _sent_software.SoftwareSurvey(manifest, exported, engine.blobs, room)
+        self._survey = _sent_software.SoftwareSurvey(manifest, exported, engine.blobs, own_room)
         self._engine, self._folder, self._variables = engine, manifest.folder, variables
         self._programs, self._modules = terms.programs or [], terms.modules
-        self._limit = find_limit(variables) if has_room else None
-        self._room = self._limit or 0
+        self._room = min(limit := find_limit(variables), room, own_room)
+        self._why_too_large = describe_limit(limit) if self._room == limit else "a disk is too full"
         self._queue = PackageQueue()
         self._environments: set[bytes] = set()
         self._pythons: set[bytes] = set()
@@ -108,14 +108,18 @@ class SoftwareSending:
         files = {program.word: os.path.realpath(program.file) for program in self._programs if program.file}
         read = _sent_software.list_traced_reads(trace, size) if trace and size else None
         left_out = sorted(self._queue.left_out, key=lambda package: (package.need, -package.size))
+        names: dict[str, list[str]] = {}
+        for package in left_out:
+            names.setdefault(package.reason, []).append(package.files.name)
+        ignored = [each.files.name for each in left_out if each.reason == _IGNORED and each.need is Need.USED]
         owners = {word: self._queue.find_owner(file) for word, file in files.items()}
         return SentSoftware(
             has_named=True,
             traced=None if read is None else {word for word, file in files.items() if file in read},
-            unsent=str(self._survey.unsent),
+            unsent=f".meshwitignore keeps {ignored[0]} from being sent" if ignored else str(self._survey.unsent),
             whole=self._pythons if all(package.need is Need.UNKNOWN for package in left_out) else set(),
             packaged={word for word, owner in owners.items() if owner and owner.is_sent} | self._pythons,
-            left_out=describe_left_out([package.files.name for package in left_out], self._limit),
+            left_out=describe_left_out(names),
             is_pending=self.has_more,
         )
 
@@ -168,23 +172,34 @@ class SoftwareSending:
     def _take_packages(self, read: list[bytes], batch_bytes: float) -> Iterator[ChangeSet]:
         """Yield the sets of the next packages that fit, and add what else they need to `read`."""
         batch_end = self._room - batch_bytes
-        while (package := self._queue.peek()) and (package.need is Need.USED or self._room > batch_end):
-            files = [file for file in package.files.files if self._survey.may_send(file)]
-            linked = self._list_linked(package, files) if package.size <= self._room else []
-            # Libraries of the system count too, unless they will be counted as packages.
-            extra = 0 if package.need is Need.USED else measure_files(filter(os.path.isfile, linked))
-            fits = bool(files) and package.size + extra <= min(self._room, self._survey.room)
-            self._queue.remove(package, is_sent=fits)
-            if not fits:
-                # Python reads the metadata of all packages to find the plugins of any.
-                read += [file for file in files if os.path.dirname(file).endswith((b".dist-info", b".egg-info"))]
-                continue
-            self._room -= extra
-            read += [*files, *linked]
-            yield self._store(files, package.size)
-            if package.need is Need.USED:
-                self._queue.note_used(linked)
-                yield from self._take_bytecode(package.files, read)
+        while True:
+            linked: list[bytes] = []
+            while (package := self._queue.peek()) and package.need is Need.USED:
+                yield from self._take_package(package, read, linked)
+            if not linked:
+                break
+            self._queue.note_used(linked)  # it reads all records of dpkg and conda, so it is not done for each package
+        while self._room > batch_end and (package := self._queue.peek()):
+            yield from self._take_package(package, read, [])
+
+    def _take_package(self, package: QueuedPackage, read: list[bytes], linked: list[bytes]) -> Iterator[ChangeSet]:
+        """Yield the sets of a package if it fits. The paths that it leads to are added to `linked` too."""
+        files = [file for file in package.files.files if self._survey.may_send(file)]
+        further = self._list_linked(package, files) if package.size <= self._room else []
+        # Libraries of the system count too, unless they will be counted as packages.
+        extra = 0 if package.need is Need.USED else measure_files(filter(os.path.isfile, further))
+        if not files or package.size + extra > self._room:
+            self._queue.remove(package, self._why_too_large if files else _IGNORED)
+            # Python reads the metadata of all packages to find the plugins of any.
+            read += [file for file in files if os.path.dirname(file).endswith((b".dist-info", b".egg-info"))]
+            return
+        self._queue.remove(package)
+        self._room -= extra
+        read += [*files, *further]
+        linked += further
+        yield self._store(files, package.size)
+        if package.need is Need.USED:
+            yield from self._take_bytecode(package.files, read)
 
     def _list_linked(self, package: QueuedPackage, files: Iterable[bytes]) -> list[bytes]:
         """Return the further paths that the binaries and the links of a package lead to."""
@@ -200,7 +215,7 @@ class SoftwareSending:
     def _take_bytecode(self, package: PackageFiles, read: list[bytes]) -> Iterator[ChangeSet]:
         """It is a set of its own, because it grows whenever a program imports another module."""
         files = list_bytecode(package, sorted(self._queue.cache_tags)).files
-        if files and (size := measure_files(files)) <= min(self._room, self._survey.room):
+        if files and (size := measure_files(files)) <= self._room:
             read += files
             yield self._store(files, size)
 

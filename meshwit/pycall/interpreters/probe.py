@@ -39,7 +39,7 @@ def _list_data() -> list[str]:
 def _describe(root: str, scripts: list[tuple[str, str | None]]) -> dict[str, object]:
     loaded = [getattr(module, "__file__", None) for name, module in list(sys.modules.items()) if name != "__main__"]
     _load(root, "meshwit.pycall.own_code")
-    _load(root, "meshwit.pycall.interpreters.started_commands")
+    _load(root, "meshwit.pycall.interpreters.source_strings")
     reader = _load(root, "meshwit.pycall.interpreters.script_imports")
     found = []
     for path, source in scripts:
@@ -61,7 +61,7 @@ def _describe(root: str, scripts: list[tuple[str, str | None]]) -> dict[str, obj
         "missing": [name for imports in found for name in imports.missing],
         "own": {name: str(path) for imports in found for name, path in imports.own.items()},
         "files": [str(file) for imports in found for file in imports.files],
-        "strings": sorted({string for imports in found for string in imports.strings}),
+        "paths": sorted({path for imports in found for path in imports.paths}),
         "commands": sorted({string for imports in found for string in imports.commands}),
     }
 

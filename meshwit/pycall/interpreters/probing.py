@@ -46,7 +46,7 @@ class ProbedPython(msgspec.Struct):
     missing: list[str]
     own: dict[str, str]
     files: list[str]
-    strings: list[str]
+    paths: list[str]
     commands: list[str]
 
 

@@ -7,13 +7,14 @@ that `probe` loads.
 from __future__ import annotations
 
 import ast
+import contextlib
 import importlib.util
 import sys
 from collections.abc import Iterator
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 
-from meshwit.pycall.interpreters.started_commands import find_commands, read_string
+from meshwit.pycall.interpreters.source_strings import find_commands, find_paths
 from meshwit.pycall.own_code import is_own_file
 
 _STANDARD = frozenset(getattr(sys, "stdlib_module_names", ()))
@@ -30,8 +31,8 @@ class ScriptImports:
         required: the top-level modules that the script imports unconditionally; some may be `missing`.
         own: the file or folder of each of the caller's top-level modules that is not beside the script.
         files: the sources that were read.
-        strings: their string constants, except docstrings. An f-string also counts whole, with `{}` for its fields.
-        commands: those of the strings that they may start.
+        strings: their string constants.
+        paths, commands: see `source_strings`.
     """
 
     def __init__(self, script: Path, source: str | None = None) -> None:
@@ -39,6 +40,7 @@ class ScriptImports:
         self.own: dict[str, Path] = {}
         self.files = [script.absolute()]
         self.strings: set[str] = set()
+        self.paths: set[str] = set()
         self.commands: set[str] = set()
         self._beside = str(script.absolute().parent)
         self._specs: dict[str, ModuleSpec | None] = {}
@@ -55,10 +57,12 @@ class ScriptImports:
         self.packages += self.missing
 
     def _read(self, tree: ast.AST, package: str) -> None:
-        self.commands |= find_commands(tree)
+        with contextlib.suppress(RecursionError):  # generated code can have thousands of terms in one sum
+            self.paths |= find_paths(tree)
+            self.commands |= find_commands(tree)
         for node in _executed_nodes(tree):
-            if (string := read_string(node)) is not None:
-                self.strings.add(string)
+            if isinstance(node, ast.Constant) and isinstance(node.value, str):
+                self.strings.add(node.value)
             for name in _imported_by(node, package):
                 if name.partition(".")[0] not in (*_STANDARD, "__main__"):
                     self._find(name)
@@ -103,8 +107,6 @@ class ScriptImports:
 def _executed_nodes(tree: ast.AST) -> Iterator[ast.AST]:
     nodes = [tree]
     for node in nodes:
-        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):  # a docstring
-            continue
         yield node
         is_for_types = isinstance(node, ast.If) and ast.unparse(node.test).endswith("TYPE_CHECKING")
         nodes += node.orelse if isinstance(node, ast.If) and is_for_types else ast.iter_child_nodes(node)

@@ -1,4 +1,4 @@
-"""Finds the strings that a Python source may start as commands, by following what it passes to `subprocess` and `os`.
+"""Finds the paths that a Python source spells out, and the strings that it passes to `subprocess` and `os` as commands.
 
 Like `script_imports`, it runs in the interpreter of a command.
 """
@@ -12,6 +12,32 @@ from collections.abc import Iterator
 _STARTERS = re.compile(
     r"subprocess\.\w+|os\.(system|popen|(exec|spawn)[lv]p?e?|posix_spawnp?)|asyncio\.create_subprocess_\w+|shutil\.which"
 )
+_JOINERS = re.compile(r"(pathlib\.)?Path|(os\.)?path\.(join|expanduser)")
+
+
+def find_paths(node: ast.AST) -> set[str]:
+    """Return the strings below a node, joined as far as the source shows, with `{}` for the parts that it computes.
+
+    One that is made by `pathlib` or `os.path.join` always has a `/`.
+    """
+    if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):  # a docstring
+        return set()
+    if (joined := _read_joined(node)) is not None:
+        return {joined}
+    return {path for child in ast.iter_child_nodes(node) for path in find_paths(child)}
+
+
+def _read_joined(node: ast.AST) -> str | None:
+    if isinstance(node, ast.BinOp) and isinstance(node.op, (ast.Add, ast.Div)):
+        left, right = _read_joined(node.left), _read_joined(node.right)
+        separator = "/" if isinstance(node.op, ast.Div) else ""
+        return None if left is None else left + separator + (right or "{}")
+    if isinstance(node, ast.Call) and ast.unparse(node.func).endswith("Path.home"):
+        return "~"
+    if isinstance(node, ast.Call) and node.args and _JOINERS.fullmatch(ast.unparse(node.func)):
+        first, *rest = map(_read_joined, node.args)
+        return None if first is None else "/".join([first, *(part or "{}" for part in rest or ["."])])
+    return read_string(node)
 
 
 def read_string(node: ast.AST) -> str | None:
