@@ -34,9 +34,11 @@ TOOL_STATE_NAMES: Final = KnownPaths(
     """__pycache__, .hypothesis, .mypy_cache, .pytest_cache, .ruff_cache, .eslintcache, node_modules/.cache,
     node-compile-cache, v8-compile-cache-*, pytest-of-*, torchinductor_*""",
 )
-PYTHON_SETTINGS: Final = KnownPaths(
-    "Tool state that a detached job takes along with Python's packages, which read it when they are imported.",
-    "~/.cache/matplotlib, $XDG_CACHE_HOME/matplotlib, ~/.config/matplotlib, $XDG_CONFIG_HOME/matplotlib, $MPLCONFIGDIR",
+SHARED_DATA: Final = KnownPaths(
+    "Fonts and settings that libraries read unasked. A detached job takes them along with its packages.",
+    """/usr/share/fonts, /usr/local/share/fonts, /usr/share/fontconfig, /var/cache/fontconfig, ~/.fonts,
+    ~/.local/share/fonts, ~/.cache/fontconfig, ~/.config/fontconfig, ~/.cache/matplotlib, $XDG_CACHE_HOME/matplotlib,
+    ~/.config/matplotlib, $XDG_CONFIG_HOME/matplotlib, $MPLCONFIGDIR""",
 )
 DATABASE_JOURNALS: Final = KnownNames(
     "In tool state, a file with one of these endings counts as one with its database.",

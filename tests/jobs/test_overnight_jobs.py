@@ -90,6 +90,24 @@ if "4" in path:
 """
         },
     ),
+    "files of the system": Night(
+        TEXTS,
+        "python t.py {}",
+        {
+            "t.py": START
+            + """
+import mimetypes, PIL
+if "4" in path:
+    font = importlib.import_module("PIL.ImageFont").truetype("DejaVuSans.ttf")
+    print(font.getbbox("night"), font.layout_engine, mimetypes.guess_type("a.xlsx"))
+"""
+        },
+    ),
+    "ffmpeg as a fallback": Night(
+        TEXTS,
+        "./step.sh {} > {}.out",
+        {"step.sh": "#!/bin/sh\ncase $1 in *4.txt) ffmpeg -v error -f lavfi -i sine=d=0.1 -bitexact -f mp3 -;; esac\n"},
+    ),
     "programs of a python script": Night(
         TEXTS,
         "python t.py {}",
@@ -135,7 +153,7 @@ if "3" in path:
 
 @pytest.fixture(scope="module")
 def desk():
-    require_programs("convert", "perl")
+    require_programs("convert", "ffmpeg", "perl")
     with desk_of(2, *OPTIONS) as made:
         of_meshwit = [line for line in importlib.metadata.requires("meshwit") if "extra" not in line]
         made.packages = copied_python(made.home / "env", "pillow", "matplotlib", *of_meshwit)
@@ -197,7 +215,7 @@ def test_a_job_that_allows_switching_off_ends_without_its_submitter(desk, mesh, 
     assert read_files(shell.folder) == expected
 
 
-@pytest.mark.parametrize("name", ["plugins of a package", "another package", "standard library"])
+@pytest.mark.parametrize("name", ["files of the system", "another package", "standard library"])
 def test_python_needs_no_run_on_the_submitter(desk, mesh, name):
     shell, expected = prepare(desk, mesh, night := NIGHTS[name])
     submitted = submit_each(shell, night, TOMORROW)

@@ -60,12 +60,17 @@ def test_a_program_that_no_run_has_reached_yet(is_bare, late):
 
 
 @pytest.mark.long
-def test_a_scheduled_job_uses_the_installation_of_its_standby():
+@pytest.mark.parametrize("command", ["perl t.pl", "./own.sh"], ids=["whole", "single files"])
+def test_a_scheduled_job_uses_the_installation_of_its_standby(command):
     with desk_of(2, *OPTIONS, prepare=lambda desk: desk.configure(desk.devices[1], is_bare=False)) as desk:
         mesh = LaptopMesh(desk.devices, desk.shell)
         shell = mesh.shell()
         (shell.folder / "t.pl").write_text('print `uname`, -e "/var/lib/dpkg/status" ? "" : "", @ARGV')
-        submitted = shell(f"each --detach {TOMORROW} 'perl t.pl {{}} > {{}}.out' ::: a")
+        # Its file outside the folder rules out a copy, and nothing names `rev`.
+        (shell.folder / "own.sh").write_text("#!/bin/sh\necho ~/word | xargs $(echo ver | tr ver rev)")
+        desk.give()
+        shell("echo abc > ~/word; chmod +x own.sh")
+        submitted = shell(f"each --detach {TOMORROW} '{command} {{}} > {{}}.out' ::: a")
         assert "may be switched off" in submitted.stderr
         mesh.switch_off()
         with mesh.client(mesh.box) as client:
@@ -74,7 +79,7 @@ def test_a_scheduled_job_uses_the_installation_of_its_standby():
         assert view["state"] == "completed", view["held_question"]
         mesh.switch_on()
         mesh.wait_for_delivery(job)
-        assert shell("cat a.out").stdout == shell("perl t.pl a").stdout
+        assert shell("cat a.out").stdout == shell(f"{command} a").stdout
 
 
 @pytest.mark.long

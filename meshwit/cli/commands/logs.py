@@ -99,7 +99,7 @@ def format_event(event: events.JobEvent) -> Iterator[str]:
         case events.Traced(text=text):
             yield from (one_line(line, 10_000) for line in text.splitlines())
         case events.StepStarted(activity=activity, total=total):
-            yield f"{one_line(activity, 60)}: {total:,} items"
+            yield f"{one_line(activity, 60)}: {count_text(total, 'item')}"
         case events.ItemFailed(failure=failure, retried=retried):
             yield f"{_format_failure(failure)}{'; it is tried again' if retried else ''}"
         case events.WorkerDied(cause=cause, peer=peer):

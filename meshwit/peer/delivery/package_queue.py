@@ -1,7 +1,7 @@
 """Finds the packages that a job takes along, and hands them out in the order of their need. Adapter.
 
 These are all packages of each Python that it runs, the packages of dpkg or conda from which it uses a file, and
-the folders in which its other programs have their modules.
+folders that have no record but go whole too, such as those in which its other programs have their modules.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import glob
 import os
+import stat
 from collections.abc import Iterable, Set
 from dataclasses import dataclass
 
@@ -104,10 +105,29 @@ class PackageQueue:
         beside = (file for file in owned if os.path.dirname(file) == os.path.dirname(program))
         # In `~/.local/share`, a program keeps the data of its user.
         tops = [top for top in list_resource_folders({program, *beside}) if b"/.local/share/" not in top]
-        for top in tops:
-            visible = (file for file in walk_files(top) if b"/." not in file.removeprefix(top))
-            self._add(collect_files(display_path(top), visible), Need.OPTIONAL)
-        return [folder for top in tops for folder, _, _ in os.walk(top)]
+        return [folder for top in tops for folder in self.add_folder(top, Need.OPTIONAL)]
+
+    def add_folder(self, top: bytes, need: Need, *, is_public: bool = False) -> list[bytes]:
+        """Add the visible files below a real path as one package. Returns the folders, whose listings have the links.
+
+        Args:
+            is_public: add only what every user of this device may read.
+        """
+
+        def is_wanted(path: bytes) -> bool:
+            with contextlib.suppress(OSError):
+                mode = os.lstat(path).st_mode
+                is_allowed = bool(mode & stat.S_IROTH) or not is_public
+                return is_allowed and not (stat.S_ISLNK(mode) or os.path.basename(path).startswith(b"."))
+            return False
+
+        files, folders = list[bytes](), list[bytes]()
+        for parent, inner, names in os.walk(top):
+            inner[:] = [name for name in inner if is_wanted(os.path.join(parent, name))]
+            folders.append(parent)
+            files += filter(is_wanted, (os.path.join(parent, name) for name in names))
+        self._add(collect_files(display_path(top), files), need)
+        return folders
 
     def find_owner(self, file: bytes) -> QueuedPackage | None:
         """Return the package with a file, among those that are known."""

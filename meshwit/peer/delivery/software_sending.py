@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from meshwit.environments.package_files import PackageFiles, list_bytecode, walk_files
+from meshwit.environments.package_files import PackageFiles, list_bytecode
 from meshwit.environments.package_order import Need, describe_left_out, describe_limit, find_limit
 from meshwit.lazy import lazy_module
 from meshwit.model.delivery import DeliveryTerms
@@ -27,7 +27,12 @@ from meshwit.pycall.interpreters.probing import probe_python
 from meshwit.system import known_tools
 from meshwit.workspace.ahead.change_sets import ChangeSet, SoftwareManifest, list_package_blobs
 from meshwit.workspace.ahead.manifest import find_room, list_blobs, load_manifest, store_manifest
-from meshwit.workspace.ahead.program_files import follow_paths, list_libraries
+from meshwit.workspace.ahead.program_files import (
+    follow_paths,
+    list_libraries,
+    list_mentioned_libraries,
+    list_own_library_folders,
+)
 from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.paths import is_shared_library
 
@@ -68,6 +73,8 @@ class SoftwareSending:
         self._environments: set[bytes] = set()
         self._pythons: set[bytes] = set()
         """The words of the named ones that have answered."""
+        self._loader_variables = [variables]
+        """The loader also searches an interpreter's own folders for the libraries of its modules, as with conda."""
         self._has_begun = False
 
     @property
@@ -128,6 +135,7 @@ class SoftwareSending:
         self._has_begun = True
         programs = [program for program in self._programs if program.file]
         named = list(self._survey.list_named(self._variables, [shell, *(program.file for program in programs)]))
+        named += self._queue.add_folder(b"/etc", Need.USED, is_public=True)
         for program in filter(is_python, programs):
             if started := self._add_python(program.file):
                 self._pythons.add(program.word)
@@ -136,6 +144,10 @@ class SoftwareSending:
             others = (program for program in programs if not (program.is_standalone or is_python(program)))
             self._queue.note_used(named, files := {os.path.realpath(program.file) for program in others})
             named += [folder for file in sorted(files) for folder in self._queue.add_resources(file)]
+            shared = list(known_tools.SHARED_DATA.expand(self._variables))
+            named += follow_paths(shared)
+            for top in dict.fromkeys(map(os.path.realpath, shared)):
+                named += self._queue.add_folder(top, Need.UNKNOWN)
         return [*named, *self._survey.list_outside_inputs()]
 
     @property
@@ -161,13 +173,12 @@ class SoftwareSending:
         if (python := probe_python([os.fsdecode(file)], folder=folder, variables=self._variables)) is None:
             return []
         self._environments.add(os.path.realpath(os.fsencode(python.prefix)))
+        if own_folders := list_own_library_folders(os.fsencode(python.executable)):
+            self._loader_variables.append({"LD_LIBRARY_PATH": os.fsdecode(b":".join(own_folders))})
         search_path = os.pathsep.join((self._variables.get("PATH", os.defpath), "/sbin"))
         helpers = (shutil.which(os.fsdecode(name), path=search_path) for name in known_tools.PYTHON_HELPERS.entries)
-        tops = list(known_tools.PYTHON_SETTINGS.expand(self._variables))
         paths = [*self._queue.add_python(python, self._modules), *map(os.fsencode, filter(None, helpers))]
-        return list(
-            list_libraries([*paths, *tops, *(file for top in tops for file in walk_files(top))], self._variables)
-        )
+        return list(list_libraries(paths, self._variables))
 
     def _take_packages(self, read: list[bytes], batch_bytes: float) -> Iterator[ChangeSet]:
         """Yield the sets of the next packages that fit, and add what else they need to `read`."""
@@ -204,8 +215,11 @@ class SoftwareSending:
     def _list_linked(self, package: QueuedPackage, files: Iterable[bytes]) -> list[bytes]:
         """Return the further paths that the binaries and the links of a package lead to."""
         binaries = [file for file in files if is_shared_library(file) or os.access(file, os.X_OK)]
+        if package.need is Need.USED:
+            binaries += [library for file in binaries for library in list_mentioned_libraries(file)]
         links = filter(os.path.islink, package.files.files)
-        found = dict.fromkeys((*list_libraries(binaries, self._variables), *follow_paths(links)))
+        libraries = (path for each in self._loader_variables for path in list_libraries(binaries, each))
+        found = dict.fromkeys((*libraries, *follow_paths(links)))
         owners = {path: self._queue.find_owner(path) for path in found if not self._survey.is_handled(path)}
         # Only a used package can bring forward a part of another.
         return [

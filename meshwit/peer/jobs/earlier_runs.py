@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from pathlib import PurePath
 
 from meshwit.blob import size_text
+from meshwit.model.delivery import JobKind
 from meshwit.model.durations import format_duration
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import JobView
@@ -24,6 +25,8 @@ def same_runs(specs: Iterable[JobSpec], new: JobSpec) -> list[str]:
     """Ids of other jobs that the same peer submitted with the same script, or from the same file."""
 
     def is_same(spec: JobSpec) -> bool:
+        if spec.delivery and new.delivery and new.delivery.kind != JobKind.SCRIPT:  # all of a kind share one script
+            return (spec.title, spec.delivery.folder) == (new.title, new.delivery.folder) and spec.text == new.text
         return spec.text == new.text or spec.filename == new.filename != "script.wit"
 
     others = (spec for spec in specs if spec.id != new.id and (spec.submitter, spec.name) == (new.submitter, new.name))

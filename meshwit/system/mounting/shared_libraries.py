@@ -53,7 +53,7 @@ def list_search_folders(path: bytes, library_path: bytes) -> list[bytes]:
 
 def _list_folders(path: bytes, image: _Image, library_path: bytes) -> list[bytes]:
     own = re.sub(rb"\$\{?ORIGIN\}?", lambda _: os.path.dirname(path), image.search_path)
-    return [*filter(None, b":".join((own, library_path)).split(b":")), *_list_system_folders()]
+    return [*filter(None, b":".join((own, library_path)).split(b":")), *list_system_folders()]
 
 
 def _parse(path: bytes) -> _Image:
@@ -86,7 +86,8 @@ def _parse(path: bytes) -> _Image:
 
 
 @cache
-def _list_system_folders() -> list[bytes]:
+def list_system_folders() -> list[bytes]:
+    """Return where the loader looks for libraries by default."""
     folders = []
     for name in sorted(glob.glob("/etc/ld.so.conf.d/*.conf")):
         with contextlib.suppress(OSError), open(name, "rb") as file:

@@ -162,6 +162,7 @@ class FolderState:
 
     Attributes:
         paths: all that is known.
+        packaged: those that whole packages have added.
         changed: what the job has left at the paths that it changed.
         is_stale: there have been unknown changes since the latest manifest.
         is_incomplete: there have been any.
@@ -171,6 +172,7 @@ class FolderState:
         self.manifest = FolderManifest(b"")
         self.software: SoftwareManifest | None = None
         self.read_only: set[bytes] = set()
+        self.packaged: set[bytes] = set()
         self.paths: dict[bytes, PathState] = {}
         self.changed: dict[bytes, PathState] = {}
         self.is_stale = self.is_incomplete = False
@@ -213,6 +215,7 @@ class FolderState:
         self.software = msgspec.msgpack.decode(encoded, type=SoftwareManifest)
         self.read_only.update(self.software.read_only)
         entries = self.software.entries
+        self.packaged.update(entries if is_package else ())
         self.paths |= {
             path: PathState(entry, [])
             for path, entry in (_leave_stored(entries, encoded, content) if is_package else entries.items())

@@ -7,12 +7,15 @@ from __future__ import annotations
 
 import glob
 import itertools
+import mmap
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
 from typing import Final
 
-from meshwit.system.mounting.shared_libraries import list_loaded_parts, list_search_folders
+from meshwit.system.known_tools import DRIVER_LIBRARIES
+from meshwit.system.mounting.shared_libraries import list_loaded_parts, list_search_folders, list_system_folders
 
 _READ_AT_START: Final = (
     "/bin/sh",
@@ -48,6 +51,7 @@ _READ_FOR_LANGUAGE: Final = (
 )
 _RESOURCE_FOLDERS: Final = (b"lib", b"lib64", b"lib/*-linux-*", b"libexec", b"share")
 """Beside `bin`, these hold a folder for each program that has modules or data."""
+_LIBRARY_NAME: Final = re.compile(rb"lib[\w+-]{1,60}\.so[.\d]{0,12}(?=\0)")
 _LINKS_MAX: Final = 40
 """The kernel follows no more links than this."""
 
@@ -70,6 +74,31 @@ def list_libraries(files: Iterable[bytes], variables: Mapping[str, str]) -> Iter
             folders |= dict.fromkeys(list_search_folders(part, library_path))
     variants = (glob.glob(glob.escape(folder) + b"/glibc-hwcaps/**", recursive=True) for folder in folders)
     return follow_paths((*paths, *folders, *itertools.chain.from_iterable(variants)))
+
+
+def list_own_library_folders(program: bytes) -> list[bytes]:
+    """Return the folders in which a binary asks the loader to search."""
+    binaries = [part for part, _ in itertools.islice(list_loaded_parts(os.path.realpath(program), b"", set()), 1)]
+    return [
+        folder for part in binaries for folder in list_search_folders(part, b"") if folder not in list_system_folders()
+    ]
+
+
+def list_mentioned_libraries(module: bytes) -> list[bytes]:
+    """Return the libraries of the system whose names are in a compiled module of Python, which may load them later."""
+    try:
+        is_module = module.endswith(b".so") and b"-packages/" in module
+        return _find_mentioned(module, os.stat(module).st_mtime_ns) if is_module else []
+    except (OSError, ValueError):  # an empty file cannot be mapped
+        return []
+
+
+@lru_cache(4096)
+def _find_mentioned(file: bytes, _version: int) -> list[bytes]:
+    with open(file, "rb") as opened, mmap.mmap(opened.fileno(), 0, access=mmap.ACCESS_READ) as content:
+        names = {name for name in _LIBRARY_NAME.findall(content) if not DRIVER_LIBRARIES.matches(name)}
+    paths = (os.path.join(folder, name) for folder in list_system_folders() for name in sorted(names))
+    return list(filter(os.path.isfile, paths))
 
 
 def list_resource_folders(programs: Iterable[bytes]) -> list[bytes]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import stat
 from collections.abc import Iterator
 from functools import cached_property
 from pathlib import Path
@@ -32,7 +33,8 @@ class StandIn(msgspec.Struct, frozen=True, dict=True):
         caller_folder: the job's folder below that, as an absolute path.
         unsent: by the paths that changes have.
         arch, profile, read_only: see `SoftwareManifest`; empty if there is none.
-        has_own_software: that has files of the caller which no system package provides.
+        has_own_software: apart from whole packages, that has files of the caller which no system package provides.
+        twins: the files of the system that were not sent, but that this device has at the same paths.
         orders: see `FolderManifest`. Every step reads this description, but few need to decode them.
     """
 
@@ -45,6 +47,7 @@ class StandIn(msgspec.Struct, frozen=True, dict=True):
     read_only: set[bytes] = set()
     has_own_software: bool = False
     orders: msgspec.Raw = msgspec.Raw(b"\x80")
+    twins: set[bytes] = set()
 
     @cached_property
     def folder(self) -> Path:
@@ -141,8 +144,16 @@ def lay_out(state: FolderState, place: Path, store: BlobSource, *, with_software
     if software is not None:
         stand_in = replace(stand_in, arch=software.arch, profile=software.profile, read_only=state.read_only)
         files = (path for path, found in state.paths.items() if found.entry.kind is EntryKind.FILE)
-        added = (path for path in files if path not in state.changed and not _was_sent(path, state))
-        stand_in = replace(stand_in, has_own_software=not all(map(is_system_path, added)))
+        added = (
+            path for path in files if not (path in state.changed or path in state.packaged or _was_sent(path, state))
+        )
+        twins = {path for path, entry in unsent.items() if path not in state.changed and _has_twin(path, entry)}
+        stand_in = replace(
+            stand_in,
+            has_own_software=not all(map(is_system_path, added)),
+            unsent={path: entry for path, entry in unsent.items() if path not in twins},
+            twins=twins,
+        )
     root.with_name(_DESCRIPTION).write_bytes(msgspec.msgpack.encode(stand_in))
     return stand_in
 
@@ -150,6 +161,18 @@ def lay_out(state: FolderState, place: Path, store: BlobSource, *, with_software
 def is_system_path(path: bytes) -> bool:
     """Whether a path belongs to the packages of a Linux system."""
     return (path + b"/").startswith((b"/usr/", b"/etc/", b"/lib", b"/bin/", b"/sbin/")) and b"/local/" not in path
+
+
+def _has_twin(path: bytes, entry: PathEntry) -> bool:
+    """A package gives its files the time at which it was built, so an equal time and size show the same package."""
+    if not (entry.is_file and entry.size and path.startswith(b"/usr/") and is_system_path(path)):
+        return False
+    try:
+        own = os.lstat(path)
+    except OSError:
+        return False
+    is_equal = stat.S_ISREG(own.st_mode) and (own.st_size, own.st_mtime_ns) == (entry.size, entry.modified_ns)
+    return is_equal and os.path.realpath(path) == path
 
 
 def _was_sent(path: bytes, state: FolderState) -> bool:

@@ -30,10 +30,8 @@ from meshwit.workspace.paths import display_path, is_bytecode, parents
 
 UNREAD_BYTES_MAX: Final = 4 * 10**6
 """A larger file is sent only if it was read, and not merely looked up."""
-_READ_BY_MOST: Final = tuple(
-    b"/etc/" + name
-    for name in b"alternatives gai.conf group host.conf localtime nsswitch.conf os-release passwd services".split()
-)
+_READ_BY_MOST: Final = tuple(b"/etc/" + name for name in b"group localtime nsswitch.conf os-release passwd".split())
+"""These may be links, whose targets are not among the files of `/etc`."""
 _ABOVE_MOUNTS: Final = (b"/run", b"/tmp")
 """A worker may mount the sockets of its drivers in these folders."""
 
@@ -184,10 +182,13 @@ class StandInFiles(ExportedFiles):
         return bool(self._stand_in.find_unsent(self._stand_in.shorten(path)))
 
     def _place(self, path: bytes) -> bytes:
+        if path in self._stand_in.twins:
+            return path
         return (self._stand_in.root + b"/" + path.lstrip(b"/")).rstrip(b"/")
 
     def _status(self, path: bytes) -> FileStatus | int | None:
-        status = PRIVATE_LINK if self.is_private(path) else super()._status(path)
-        if isinstance(status, FileStatus) and (self._stand_in.shorten(path) or b"/") in self._stand_in.read_only:
+        is_twin = (short := self._stand_in.shorten(path) or b"/") in self._stand_in.twins
+        status = PRIVATE_LINK if self.is_private(path) else super()._status(short if is_twin else path)
+        if isinstance(status, FileStatus) and (is_twin or short in self._stand_in.read_only):
             return replace(status, rights=status.rights & ~(MAY_WRITE | IS_OWN))
         return status
