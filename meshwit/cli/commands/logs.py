@@ -18,6 +18,7 @@ from meshwit.cli.output.terminal import one_line
 from meshwit.cli.peer_selection import peer_for_jobs
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.lang.control import Failure
+from meshwit.model.display_text import count_text
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import RUNS, JobView
 from meshwit.peer.protocol.event_encoding import json_printable

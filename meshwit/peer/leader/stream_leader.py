@@ -140,6 +140,7 @@ class StreamLeader(Leader):
         self._uncounted_by: dict[str, int] = {}
         self._progress = StepProgress(1, 0.0, 0)
         self._report_due: float | None = None
+        self._has_new_refusals = False
 
     # --- items ---------------------------------------------------------------------------------------------------
 
@@ -300,7 +301,9 @@ class StreamLeader(Leader):
     def refused(self, step: int, peer: PeerId, reason: str, now: float) -> list[Effect]:
         """Handle a worker that refuses the step; the stream fails if no other can run it."""
         if self._dispatcher.refused(step, peer, reason, now):
-            self._report_excluded(now)
+            # If the others refuse too, the failure names the cause, so the warning waits for the next report.
+            self._has_new_refusals = True
+            self._report_soon(now)
         return self._advance(now)
 
     def tick(self, now: float) -> list[Effect]:
@@ -469,6 +472,9 @@ class StreamLeader(Leader):
 
     def _report(self, now: float) -> None:
         self._report_due = None
+        if self._has_new_refusals:
+            self._has_new_refusals = False
+            self._report_excluded(now)
         done_by = {self._name_of(peer): count for peer, count in self._step.done_by.items()}
         event = self._progress.event(self._step, done_by, now - self._started, now)
         done, total = max(0, event.done - self._uncounted), max(0, event.total - self._uncounted)
