@@ -76,7 +76,6 @@ def probe_python(
                 env=variables,
                 timeout=PROBE_S_MAX,
                 check=True,
-                creationflags=getattr(subprocess, "CREATE_NO_WINDOW", 0),  # a peer on Windows has no console
             ).stdout
         # Unlike msgspec, `json` accepts the surrogates that stand for the bytes of a file name.
         return msgspec.convert(json.loads(printed.rstrip().rpartition(b"\n")[2]), ProbedPython)
