@@ -34,7 +34,7 @@ def boxed(value): return Box(double(value))
 
 def place(): return sys.modules["meshwit"].__path__[0], logging.getLogger("shop").level
 def caller_name(_=None): return [sys._getframe(depth).f_code.co_name for depth in range(5)]
-def fill(array): array[:] = 7
+def fill(array): array.fill(7)
 
 with meshwit.Executor(requires=f'peer == "{worker}"') as executor:
     assert executor.submit(place).result() == (worker_code, logging.DEBUG)

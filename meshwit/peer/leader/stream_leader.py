@@ -55,6 +55,8 @@ NEXT_ITEMS_S: Final = 0.5
 """Time for the caller to send more items, before an idle stream releases the results of lenders."""
 EXCLUDED_SHOWN_MAX: Final = 3
 _NOWHERE: Final = (0, 0)
+_REFUSALS_WAIT_S: Final = 1.0
+"""If lower, a cause that all devices share is named several times. If higher, its warning comes late."""
 _NAMES_PEER: Final = re.compile(r"\bpeer *[!=]=")
 
 
@@ -140,7 +142,7 @@ class StreamLeader(Leader):
         self._uncounted_by: dict[str, int] = {}
         self._progress = StepProgress(1, 0.0, 0)
         self._report_due: float | None = None
-        self._has_new_refusals = False
+        self._refusals_due: float | None = None
 
     # --- items ---------------------------------------------------------------------------------------------------
 
@@ -301,8 +303,8 @@ class StreamLeader(Leader):
     def refused(self, step: int, peer: PeerId, reason: str, now: float) -> list[Effect]:
         """Handle a worker that refuses the step; the stream fails if no other can run it."""
         if self._dispatcher.refused(step, peer, reason, now):
-            # If the others refuse too, the failure names the cause, so the warning waits for the next report.
-            self._has_new_refusals = True
+            # If the others refuse too, the failure names the cause, so the warning waits a little.
+            self._refusals_due = self._refusals_due or now + _REFUSALS_WAIT_S
             self._report_soon(now)
         return self._advance(now)
 
@@ -472,8 +474,10 @@ class StreamLeader(Leader):
 
     def _report(self, now: float) -> None:
         self._report_due = None
-        if self._has_new_refusals:
-            self._has_new_refusals = False
+        if self._refusals_due is not None and now < self._refusals_due and not self._step.done_by:
+            self._report_soon(now)
+        elif self._refusals_due is not None:
+            self._refusals_due = None
             self._report_excluded(now)
         done_by = {self._name_of(peer): count for peer, count in self._step.done_by.items()}
         event = self._progress.event(self._step, done_by, now - self._started, now)
