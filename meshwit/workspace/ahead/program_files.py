@@ -110,7 +110,7 @@ def list_resource_folders(programs: Iterable[bytes]) -> list[bytes]:
         for top in (prefix, b"/usr/local") if prefix == b"/usr" else (prefix,):
             for kind in _RESOURCE_FOLDERS:
                 matches = glob.glob(os.path.join(glob.escape(top), kind, glob.escape(stem) + b"*", b""))
-                found.update(each for each in matches if re.search(rb"/%s[-.\d]*/\Z" % re.escape(stem), each))
+                found.update(each for each in matches if re.search(rb"%s[-.\d]*[/\\]\Z" % re.escape(stem), each))
     return sorted(map(os.path.realpath, found))
 
 
