@@ -88,7 +88,8 @@ class Comparison:
         found = [(row["exit_code"], row["stdout"]) for row in rows], describe(base)
         self.counts.update(f"{kind} runs on {row['device']}" for row in rows)
         self.counts[f"{kind} runs"] += len(rows)
-        for count, reason in re.findall(r"(?m)^(\d+) attempts? (.*), and had", "\n".join(self._notes.lines)):
+        explained = subprocess.run([sys.executable, "-m", "meshwit", "explain"], capture_output=True, text=True).stdout
+        for count, reason in re.findall(r"(?m)^(\d+) attempts? (.*), and had", explained):
             self.counts[f"{kind} repeats"] += int(count)
             self.counts[f"{kind} repeats: {reason}"] += int(count)
         orders, differences = itertools.permutations(enumerate(case.inputs, 1)), []

@@ -89,7 +89,7 @@ class SoftwareSending:
         used = self._survey.read_trace(trace) if trace else []
         read += self._follow_trace([path for path, is_read in used if is_read])
         sets = list(self._take_packages(read, batch_bytes))
-        entries, read_only = self._survey.take([*used, *map(_sent_software.PathUse, read)])
+        entries, read_only = self._survey.take([*used, *map(_sent_software.SoftwarePath, read)])
         encoded = msgspec.msgpack.encode(msgspec.structs.replace(profile, variables={}))
         software = SoftwareManifest(entries, read_only, str(self._engine.capabilities["arch"]), encoded)
         return [*sets, ChangeSet(software=store_manifest(software, self._engine.blobs), inputs=list_blobs(entries))]

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from meshwit.pycall.caller_state.main_imports import MAIN_IMPORTS, list_main_sources
 from meshwit.pycall.pickling.main_import import MAIN_MODULES
+from meshwit.pycall.pickling.main_source import parse_strictly
 from meshwit.pycall.pickling.package_versions import is_installed_module
 from meshwit.pycall.program_imports import ProgramImports, list_names, name_package
 
@@ -122,7 +123,7 @@ def _follow_imports(facts: Mapping[str, _SourceFacts]) -> dict[str, frozenset[st
 @lru_cache(1024)
 def _analyze(source: str | bytes) -> _SourceFacts:
     try:
-        tree = ast.parse(source if len(source) <= SOURCE_BYTES_MAX else "")
+        tree = parse_strictly(source if len(source) <= SOURCE_BYTES_MAX else "")
         nodes = list(_walk_in_order(tree, is_in_function=False))
     except (SyntaxError, ValueError, RecursionError):
         return _SourceFacts()

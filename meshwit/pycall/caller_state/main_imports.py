@@ -18,6 +18,7 @@ from typing import Final
 
 from meshwit.environments.caller import origin_of
 from meshwit.pycall.caller_context import MainImport
+from meshwit.pycall.pickling.main_source import parse_strictly
 from meshwit.pycall.pickling.package_versions import is_installed_module
 
 PLUGIN_MODULES_MAX: Final = 64
@@ -89,7 +90,7 @@ def _read_main(file: str) -> bytes:
 @lru_cache(4096)
 def _imports_in(source: str | bytes) -> tuple[tuple[str, bool], ...]:
     try:
-        tree = ast.parse(source)
+        tree = parse_strictly(source)
     except (SyntaxError, ValueError, RecursionError):
         return ()
     nodes = list(ast.walk(tree))

@@ -31,11 +31,23 @@ def read_source(file: str | None) -> bytes:
     return b""
 
 
+def parse_strictly(text: str | bytes) -> ast.Module:
+    """Parse source. Raises SyntaxError and ValueError.
+
+    Early versions of Python 3.11, such as that of Debian 12, fail if a garbage collection during the parse lets other
+    code parse too.
+    """
+    for _ in range(3):
+        with contextlib.suppress(SystemError):
+            return ast.parse(text)
+    return ast.parse(text)
+
+
 def parse_source(text: str | bytes) -> ast.Module:
     """Parse source; an empty tree if it is not valid Python."""
     try:
         with warnings.catch_warnings(action="ignore"):  # the caller has already seen them
-            return ast.parse(text)
+            return parse_strictly(text)
     except (SyntaxError, ValueError):  # a C module, or a cell with an error
         return ast.Module([], [])
 

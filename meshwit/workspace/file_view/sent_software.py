@@ -36,7 +36,7 @@ _ABOVE_MOUNTS: Final = (b"/run", b"/tmp")
 """A worker may mount the sockets of its drivers in these folders."""
 
 
-class PathUse(NamedTuple):
+class SoftwarePath(NamedTuple):
     """A real path that a job has read or may read, or that it has only looked up."""
 
     path: bytes
@@ -75,12 +75,12 @@ class SoftwareSurvey:
         inputs, self.unsent = find_outside_inputs(self._manifest, self.room)
         return inputs
 
-    def read_trace(self, trace: Path) -> list[PathUse]:
+    def read_trace(self, trace: Path) -> list[SoftwarePath]:
         """Return the entries that are new in a trace."""
         # Runs are still extending the trace, so its last entry may be incomplete.
         data = trace.read_bytes()[self._offset :].rpartition(b"\0")[0]
         self._offset += len(data)
-        return [PathUse(entry[1:], entry[:1] == READ) for entry in data.split(b"\0") if entry]
+        return [SoftwarePath(entry[1:], entry[:1] == READ) for entry in data.split(b"\0") if entry]
 
     def is_handled(self, path: bytes) -> bool:
         """Whether a path has been taken, or found to be private."""
@@ -90,7 +90,7 @@ class SoftwareSurvey:
         """Whether a file may leave this device."""
         return not self._exported.is_private(file)
 
-    def take(self, used: Iterable[PathUse]) -> tuple[Entries, list[bytes]]:
+    def take(self, used: Iterable[SoftwarePath]) -> tuple[Entries, list[bytes]]:
         """Return the entries for those paths and their folders that are new, and the read-only ones among them."""
         entries: Entries = {}
         packer, read_only = make_packer(self._store), []
