@@ -21,7 +21,7 @@ STARTUP_VARIABLE: Final = "MESHWIT_PYTHON_STARTUP"
 """The file that each interpreter of an environment for commands runs first."""
 DEFAULT_BYTES_MAX: Final = 2**62
 """Without `meshwit up --environments`, only the budget of the cache limits them."""
-THIS_PYTHON: Final = "{}.{}{}".format(*sys.version_info[:2], "t" * bool(sysconfig.get_config_var("Py_GIL_DISABLED")))
+THIS_PYTHON: Final = "{}.{}{}".format(*sys.version_info[:2], "t" if sysconfig.get_config_var("Py_GIL_DISABLED") else "")
 FOLDER: Final = "folder"
 SENT_PREFIX: Final = "sent:"
 """This prefix and the hash of the `sent_packages` replace the `folders` of a caller whose device is away."""

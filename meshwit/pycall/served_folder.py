@@ -173,7 +173,7 @@ class ServedFolder:
         present = [path for path in query.paths if path not in absent]
         paths, listed, named = (self._check_paths(each) for each in (present, query.listed, query.named))
         patterns, entries = list(map(os.fsdecode, query.patterns)), dict.fromkeys(absent, ABSENT_ENTRY)
-        if any({"..", ""} & set(each.removeprefix("/" * bool(self._outside)).split("/")) for each in patterns):
+        if any({"..", ""} & set(each.removeprefix("/" if self._outside else "").split("/")) for each in patterns):
             raise NotPortableError("uses a pattern, which is not a relative path in the folder")
         needs = CommandNeeds(os.fsdecode(query.command), self._folder, self._environment)
         of_command, spelled = self._gather(needs), listed

@@ -112,7 +112,7 @@ def search(
     if found.offers:
         rows = list(map(_offer_cells, found.offers))
         print("\n".join(format_table(("mesh", "kind", "device", "slots", "work", "hours"), rows)))
-    for line in found.errors + ["no offers found"] * (not found.offers):
+    for line in found.errors if found.offers else [*found.errors, "no offers found"]:
         print(sanitize(line), file=sys.stderr)
 
 

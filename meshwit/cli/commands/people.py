@@ -45,7 +45,8 @@ def people(context: click.Context, as_json: AsJson = False, on: On = "", home: H
 
 def _cells(person: PersonView) -> tuple[str, ...]:
     def device_text(device: PersonDevice) -> str:
-        notes = [device.role] * (device.role != person.role) + ["offline"] * (not device.online)
+        notes: list[str] = [device.role] if device.role != person.role else []
+        notes += [] if device.online else ["offline"]
         return sanitize_name(device.name) + (f" ({', '.join(notes)})" if notes else "")
 
     name, devices = (

@@ -71,7 +71,7 @@ def usage(
     else:
         print("no usage is recorded for these days", file=sys.stderr)
     if balances and not (as_json or as_csv):
-        print("\n" * bool(rows) + "\n".join(_balance_table(balances)))
+        print(("\n" if rows else "") + "\n".join(_balance_table(balances)))
 
 
 def _balance_table(balances: list[CreditBalance]) -> list[str]:

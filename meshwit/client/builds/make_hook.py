@@ -20,12 +20,12 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.client.launching import launcher
+from meshwit.system.known_tools import SHELLS
 
 VARIABLE: Final = "GPATH"
 PREFIX: Final = "meshwit-make-"
 """The name of the hook's folder begins with this."""
-POSIX_SHELLS: Final = ("sh", "bash", "dash", "ash", "ksh", "mksh", "zsh")
-_SHELL_WORDS: Final = (*POSIX_SHELLS, "env", "perl", "python", "python3", "python3.%")
+_SHELL_WORDS: Final = (*SHELLS.names, "env", "perl", "python", "python3", "python3.%")
 _SHELL_OPTIONS: Final = "-e -u -o -E -eu -ue -eo -uo -euo -ueo -Eeuo -eEuo pipefail errexit nounset --norc --noprofile"
 """A `SHELL` that has only these words can run the script."""
 _SCRIPT: Final = """#!/bin/sh

@@ -73,6 +73,10 @@ class NoAnswerError(PeerError):
     """No peer responds, or the responder is not this user's peer."""
 
 
+class SilentPeerError(NoAnswerError):
+    """A peer has accepted the connection, but does not answer in time."""
+
+
 class OtherVersionError(PeerError):
     """The peer does not know the request: it was started before meshwit was updated."""
 
@@ -350,7 +354,7 @@ class ControlClient:
             yield connection
         except TimeoutError:
             hint = f"it may be very busy; if this persists, end process {self.runtime.pid}"
-            raise NoAnswerError(f"the peer does not answer within {timeout_s:g} s", hint) from None
+            raise SilentPeerError(f"the peer does not answer within {timeout_s:g} s", hint) from None
         except (OSError, http_client.HTTPException) as error:
             raise NoAnswerError("the peer no longer responds", str(error)) from None
         finally:
@@ -427,7 +431,8 @@ def find_all(home: Path | None = None) -> tuple[list[RunningPeer], list[SilentPe
         client = ControlClient(folder, runtime)
         try:
             running.append(RunningPeer(client, client.mesh()))
-        except PeerError as error:
-            if error.message.startswith("the peer does not answer within"):
-                silent.append(SilentPeer(runtime.pid, error.message))
+        except SilentPeerError as error:
+            silent.append(SilentPeer(runtime.pid, error.message))
+        except PeerError:
+            continue
     return running, silent

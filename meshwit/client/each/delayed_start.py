@@ -24,7 +24,8 @@ def await_start(options: JobOptions, streams: RunStreams, on_waiting: Callable[[
     due = parse_start_times(options.at, "", local_zone(), time.time()).first if options.at else 0.0
     awaited = resolve_job(options.after, peer).id if peer and options.after else ""
     stream = streams.stream(at_home=True)  # lists the job, so that it can be cancelled
-    conditions = [f"until {options.at}"] * bool(due) + [f"for job {awaited} to complete"] * bool(awaited)
+    conditions = [f"until {options.at}"] if due else []
+    conditions += [f"for job {awaited} to complete"] if awaited else []
     on_waiting(f"waiting {' and '.join(conditions)}")
 
     def has_completed() -> bool:

@@ -325,9 +325,8 @@ class RunStreams:
         systems = [] if all(map(like.admits, self.folder.system.offered or ())) else [f"({like.requirement})"]
         if systems:  # `JobNotices` names the tool, which says more than the requirement
             self._left_out.update(name for name, system in self.systems.items() if not like.admits(system))
-        others = " and ".join(
-            systems + [f"not peer == {name!r}" for name in self._excluded] + ["not home"] * away + ["mine"] * is_private
-        )
+        owners = [condition for condition, applies in (("not home", away), ("mine", is_private)) if applies]
+        others = " and ".join([*systems, *(f"not peer == {name!r}" for name in self._excluded), *owners])
         key = "home" if at_home and self.peer else others, means, self._placement.resources, self.duplicates
         with self._lock:
             if key not in self._streams:

@@ -26,7 +26,7 @@ from meshwit.client.training.training_plan import TrainingPlan
 from meshwit.client.training.training_script import TrainingScript
 from meshwit.environments.descriptions import CallerPython
 from meshwit.events import FOR_CLUSTER
-from meshwit.model.display_text import count_text, one_line
+from meshwit.model.display_text import count_text, list_some, one_line
 from meshwit.model.job_options import JobOptions
 from meshwit.model.job_variables import IN_RUN_VARIABLE
 from meshwit.peer.control.views import PeerView
@@ -183,9 +183,7 @@ class _Attempt:
         copying = [member.device.name for member in members if not (member.device.me or member.endpoint.has_view)]
         files, left_out = self._script.files(is_restart=restart > 0) if copying else ([], [])
         if left_out:
-            names = ", ".join(left_out[:SHOWN_MAX]) + f" and {len(left_out) - SHOWN_MAX} more" * bool(
-                left_out[SHOWN_MAX:]
-            )
+            names = list_some(left_out, SHOWN_MAX)
             self._report(f"{', '.join(copying)} will not get {names}: send what the script needs with --with")
         outputs = [_Output(logs / str(place)) for place in range(len(members))]
         calls = {

@@ -86,7 +86,7 @@ class TrainingScript:
         """What it names, at a restart all that was written since the start, and then the smallest other parts."""
         named, listing = self.list_named(), FolderListing(self._folder)
         with contextlib.suppress(OSError):
-            for path, status, is_sent in itertools.islice(listing.tree("."), LISTED_MAX * is_restart):
+            for path, status, is_sent in itertools.islice(listing.tree("."), LISTED_MAX if is_restart else 0):
                 if is_sent and stat.S_ISREG(status.st_mode) and status.st_mtime_ns >= self.began_ns:
                     named.add(glob.escape(path))
         covered = {Path(path).as_posix() for pattern in named for path in glob.iglob(pattern, recursive=True)}

@@ -291,7 +291,7 @@ class ForeignFiles:
         if paths.find_below(paths.folder, path) is None and inside.startswith(_network_folders()):
             return False
         has_other_home = os.path.join(paths.home, "") != self._home
-        of_caller = paths.folder, self.outside.temporary_top(paths.folder), paths.home * has_other_home
+        of_caller = paths.folder, self.outside.temporary_top(paths.folder), paths.home if has_other_home else ""
         depth = max((len(each) for each in of_caller if each and paths.find_below(each, path) is not None), default=-1)
         of_device = (*self._free, *self.outside.user_folders, self._home)
         innermost = max(filter(inside.startswith, of_device), key=len, default="")

@@ -27,7 +27,7 @@ class _CallerFormatter(logging.Formatter):
         while logger.parent is not None:
             is_handled |= any(not isinstance(each, logging.NullHandler) for each in logger.handlers)
             logger = logger.parent
-        return f"{record.levelname}:{record.name}{HANDLED * is_handled}:{record.message}"
+        return f"{record.levelname}:{record.name}{HANDLED if is_handled else ''}:{record.message}"
 
 
 def log_like(root: tuple[int, str | None, str | None] | int) -> None:

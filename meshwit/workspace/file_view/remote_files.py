@@ -248,7 +248,8 @@ class RemoteFiles:
                 self._examine(path, folder)
             found = self._statuses.get(path)
         if found == PRIVATE_LINK:
-            raise ViewFaultError(ViewFaultKind.PRIVATE, f"needed {display_path(path)}, which is private", path)
+            detail = f"needed {display_path(path)}, which is private or was not sent ahead"
+            raise ViewFaultError(ViewFaultKind.PRIVATE, detail, path)
         if isinstance(found, int):
             raise OSError(found, os.strerror(found))
         return found
