@@ -112,7 +112,8 @@ def test_a_program_with_a_cache_and_a_log_is_not_held_against_its_lender(partner
     _, report = each(partners[0], tmp_path)
     borrowed, verified = counts(report)
     assert "differs" not in report and verified < borrowed and ".tool.log" in report, report
-    assert sum(map(int, re.findall(r"(\d+) attempts? ", report))) < 4, report  # the first runs may write a header
+    explained, _ = finish(start(partners[0], tmp_path, "explain"))
+    assert sum(map(int, re.findall(r"(\d+) attempts? ", explained))) < 4, explained  # the first may write a header
     assert sorted((tmp_path / "run.log").read_text().split()) == sorted(INPUTS + (log or "").split())
     assert outputs(tmp_path) == INPUTS
 

@@ -238,3 +238,34 @@ def test_an_attached_map_takes_its_packages_along(desk, mesh, size):
     mesh.wait_for_state(job, "completed", mesh.box)
     fetched = mesh.box.run("result", job, "--json", "--out", str(mesh.box.user_home / job))
     assert json.loads(fetched.stdout)["values"] == [0, 100, 200, 300, 400, 500]
+
+
+LATE_IMPORT = """
+import importlib, os, sys, time, meshwit
+sys.path.append("site-packages")
+
+def scale(n):
+    while n > 1 and os.path.exists("/proc/" + os.environ["PEER"]):
+        time.sleep(0.2)
+    return n * importlib.import_module("lab").GAIN if n > 3 else n
+
+print(meshwit.map(scale, range(6), detach=True).id)
+"""
+
+
+def test_a_detached_map_without_a_view_takes_along_packages_that_it_has_not_imported(desk, mesh):
+    shell = mesh.shell()
+    (packages := shell.folder / "site-packages").mkdir()
+    install_from_folder(packages, "lab", "1.0", code="GAIN = 100")
+    install_from_folder(packages, "atlas", "1.0", code=f"# {'x' * 2 * 10**6}")
+    (shell.folder / "main.py").write_text(LATE_IMPORT)
+    (shell.folder / ".meshwitignore").write_text("site-packages/\nwheels/\n")
+    desk.give(shell.folder)
+    submitted = shell(f"PEER={mesh.laptop.peer.pid} MESHWIT_FILE_VIEW=off MESHWIT_PACKAGE_LIMIT=1MB python main.py")
+    assert "may be switched off" in submitted.stderr and "not sent (atlas:" in submitted.stderr, submitted.stderr
+    mesh.switch_off()
+    job = submitted.stdout.strip()
+    view = mesh.wait(job, lambda view: view["state"] in ("held", "completed"), mesh.box)
+    assert view["state"] == "completed", view["held_question"]
+    fetched = mesh.box.run("result", job, "--json", "--out", str(mesh.box.user_home / job))
+    assert json.loads(fetched.stdout)["values"] == [0, 1, 2, 3, 400, 500]

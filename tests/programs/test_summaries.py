@@ -89,6 +89,12 @@ def test_a_command_that_fails_everywhere_gets_no_advice_about_devices(shell, des
     assert "had to be checked here" in shell.explain()
 
 
+@pytest.mark.parametrize("command", ["ffmpgg -i {}", "no-such-tool {} > {}.out"])
+def test_a_program_that_every_device_lacks_is_named_only_in_the_error(shell, command):
+    messages = shell(f"each '{command}' ::: 1 2 3 4", None).stderr
+    assert sum(command.split()[0] in line for line in messages.splitlines()) == 1, messages
+
+
 @pytest.mark.parametrize("options", ["Retries: 2", 'Retries: 2, OnError: "Skip"'])
 def test_a_script_states_the_cause_of_a_failure_once(shell, options):
     step = f'Grid.ForEach(n in [1, 2, 3], ProcessingOptions({options})) => Image.Open("gone.png")'
