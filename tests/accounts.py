@@ -1,4 +1,4 @@
-"""The accounts under which end-to-end tests run meshwit: ordinary users, with default folders and no overrides.
+"""The accounts under which end-to-end tests run meshwit: ordinary users, with default folders.
 
 If pytest runs as root, each command starts through `become_user.py`. Otherwise it runs as the current user, and only
 `HOME` differs.
@@ -26,6 +26,8 @@ SECOND_GROUP = 100
 
 COPIES = {"MESHWIT_FILE_VIEW": "off"}
 """The override for tests of copies, which all systems but Linux use."""
+FEW_PACKAGES = {"MESHWIT_PACKAGE_LIMIT": "100MB"}
+"""Every account has this, because each detached job would otherwise send a gigabyte of the tests' own packages."""
 NO_RECALL = {"MESHWIT_FILE_VIEW_RECALL": "off"}
 """Turns placement off. Few modules may do so; the others use a requirement or `tests.gates`."""
 
@@ -76,7 +78,7 @@ class Account:
     def environment(self, home: Path, blender: str = "") -> dict[str, str]:
         """Return the variables of a login with this home folder."""
         variables = {name: value for name, value in os.environ.items() if not name.startswith(("MESHWIT_", "XDG_"))}
-        variables |= {"HOME": str(home), "PYTHONPATH": str(ROOT)}
+        variables |= {"HOME": str(home), "PYTHONPATH": str(ROOT), **FEW_PACKAGES}
         if sys.platform == "win32":
             variables["WIN_PD_OVERRIDE_LOCAL_APPDATA"] = str(home)
         if self.user is not None:

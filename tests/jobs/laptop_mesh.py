@@ -9,7 +9,6 @@ import time
 import psutil
 
 from meshwit.client.connection.control_client import ControlClient
-from meshwit.environments.package_order import LIMIT_VARIABLE
 from meshwit.peer.control import runtime_file
 from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.programs.hosts import Shell
@@ -32,9 +31,7 @@ class LaptopMesh:
         for job in self.laptop.get("jobs"):
             if job["state"] not in ENDED:
                 self.laptop.run("cancel", job["id"])
-        shell = self._make_shell(f"case{next(self._numbers)}")
-        shell.variables.setdefault(LIMIT_VARIABLE, "100MB")  # the environment of the tests would use up the default
-        return shell
+        return self._make_shell(f"case{next(self._numbers)}")
 
     def shell_on_box(self):
         return Shell(self.box.user_home, self.box)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import pickle
+import subprocess
 import sysconfig
 import textwrap
 
@@ -268,8 +270,10 @@ def test_maps_continue_without_their_submitter(shell, hosts):
     assert run(elsewhere(hosts), "print(meshwit.fetch('measure'))") == [13, 113, 213, 313]
     wait_for(lambda: other.job(reading)["state"] == "held", "the map to wait", other)
     assert "uses the file data.txt" in other.job(reading)["held_question"]
-    files = [file for device in hosts[1] for file in device.folder.rglob("*") if file.is_file()]
-    assert {file.name for file in files if b"s3cr3t-t0ken" in file.read_bytes()} == {"private.msgpack"}
+    # `grep` copes with the stand-in of an ended map, which its device may be deleting.
+    search = ["grep", "-rlsF", "s3cr3t-t0ken", *(device.folder for device in hosts[1])]
+    found = subprocess.run(search, capture_output=True, text=True, check=False).stdout.splitlines()
+    assert set(map(os.path.basename, found)) == {"private.msgpack"}
     other.kill()
     for device in hosts[1]:
         device.up()
