@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import contextlib
+import gc
 import os
 import sys
 import warnings
@@ -34,13 +35,20 @@ def read_source(file: str | None) -> bytes:
 def parse_strictly(text: str | bytes) -> ast.Module:
     """Parse source. Raises SyntaxError and ValueError.
 
-    Early versions of Python 3.11, such as that of Debian 12, fail if a garbage collection during the parse lets other
-    code parse too.
+    Early versions of Python 3.11, such as that of Debian 12, fail if other code parses meanwhile. Only a garbage
+    collection lets other code run, so collections wait.
     """
-    for _ in range(3):
-        with contextlib.suppress(SystemError):
-            return ast.parse(text)
-    return ast.parse(text)
+    is_collecting = gc.isenabled()
+    gc.disable()
+    try:
+        return ast.parse(text)
+    except SystemError:  # another thread has just ended its own pause
+        gc.disable()
+        is_collecting = True
+        return ast.parse(text)
+    finally:
+        if is_collecting:
+            gc.enable()
 
 
 def parse_source(text: str | bytes) -> ast.Module:
