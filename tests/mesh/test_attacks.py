@@ -612,7 +612,8 @@ def test_attack_forged_and_stale_records(loopback):
             mallory = Attacker.member(ada)
             await until(lambda: bob.id in ada.parts.gossip.members, "bob is known")
             held = ada.parts.gossip.members[bob.id].records
-            await until(lambda: peer_records.SCORE in held, "bob told its score")
+            topics = {peer_records.SCORE, peer_records.LOAD}
+            await until(lambda: topics <= held.keys(), "bob told its score and its load")
             true = held[peer_records.SCORE]
             mine = mallory.record(peer_records.SCORE, score, later)
             stale = sign_record(bob.key, peer_records.SCORE, true.version - 1, score)
@@ -629,7 +630,8 @@ def test_attack_forged_and_stale_records(loopback):
                 await until(lambda: "mallory" in {each.name for each in ada.peer.peers()}, "it was read")
                 assert held[peer_records.SCORE] == true
                 (view,) = [each for each in ada.peer.peers() if each.name == "bob"]
-                assert view.score < 9e6 and peer_records.LOAD in held
+                assert view.score < 9e6
+                assert held[peer_records.LOAD].signature != true.signature
         await until(lambda: ada.alive() == {"ada"}, "they are gone")
 
     attacked(loopback, attack)
