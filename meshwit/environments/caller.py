@@ -14,6 +14,7 @@ from types import FunctionType, ModuleType
 from meshwit.environments.descriptions import THIS_PYTHON, CallerPython, DeclaredNeeds, PackagePin
 from meshwit.environments.indexes import configured_indexes, index_packages
 from meshwit.environments.script_metadata import read_metadata
+from meshwit.files.python_sources import BYTECODE_FOLDER
 from meshwit.lazy import lazy_module
 
 inventory = lazy_module("meshwit.environments.inventory")
@@ -116,7 +117,7 @@ def _top_level_names(folders: tuple[str, ...], _stamp: object) -> tuple[str, ...
             entries = os.listdir(folder)
             if any(each.endswith("-info") for each in entries):  # without metadata, nothing can be installed elsewhere
                 names.update(each.partition(".")[0] for each in entries)
-    return tuple(sorted(filter(str.isidentifier, names - {"meshwit", "__pycache__"})))
+    return tuple(sorted(filter(str.isidentifier, names - {"meshwit", BYTECODE_FOLDER})))
 
 
 @lru_cache(1)

@@ -16,6 +16,7 @@ from packaging.utils import canonicalize_name
 
 from meshwit.environments.caller import stamp_of
 from meshwit.environments.descriptions import FOLDER, PackagePin, PinnedPackages
+from meshwit.files.python_sources import BYTECODE_FOLDER
 
 
 class InstalledPackage:
@@ -33,7 +34,7 @@ class InstalledPackage:
     def records(self) -> list[list[str]]:
         """The path, hash and size of each file, except cached bytecode."""
         rows = csv.reader(self.read("RECORD").splitlines())
-        return [row for row in rows if len(row) == 3 and "__pycache__" not in row[0]]
+        return [row for row in rows if len(row) == 3 and BYTECODE_FOLDER not in row[0]]
 
     @cached_property
     def modules(self) -> set[str]:

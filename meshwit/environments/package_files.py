@@ -8,8 +8,9 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from meshwit.environments.inventory import InstalledPackage
+from meshwit.files.python_sources import BYTECODE_FOLDER
 
-BYTECODE_FOLDER: Final = b"__pycache__"
+_BYTECODE: Final = BYTECODE_FOLDER.encode()
 _NOT_OF_LIBRARY: Final = (b"site-packages", b"dist-packages", b"test")
 """These folders are in that of the standard library. The last has Python's own tests, and is larger than the rest."""
 
@@ -47,16 +48,16 @@ def list_bytecode(package: PackageFiles, cache_tags: Iterable[str]) -> PackageFi
     """Return what these versions of Python have compiled from the sources of a package."""
     sources = [os.path.split(file.removesuffix(b".py")) for file in package.files if file.endswith(b".py")]
     endings = [os.fsencode(f".{tag}.pyc") for tag in cache_tags]
-    paths = (os.path.join(folder, BYTECODE_FOLDER, stem + ending) for folder, stem in sources for ending in endings)
+    paths = (os.path.join(folder, _BYTECODE, stem + ending) for folder, stem in sources for ending in endings)
     return collect_files(package.name, paths)
 
 
 def walk_files(top: bytes) -> Iterator[bytes]:
     """Yield a file, or the files below a folder, except bytecode."""
-    if os.path.basename(top) == BYTECODE_FOLDER:
+    if os.path.basename(top) == _BYTECODE:
         return
     if not os.path.isdir(top):
         yield top
     for parent, folders, files in os.walk(top):
-        folders[:] = [name for name in folders if name != BYTECODE_FOLDER]
+        folders[:] = [name for name in folders if name != _BYTECODE]
         yield from (os.path.join(parent, name) for name in files)

@@ -12,7 +12,8 @@ from typing import Final
 
 import msgspec
 
-from meshwit.environments.package_files import BYTECODE_FOLDER, PackageFiles, collect_files
+from meshwit.environments.package_files import PackageFiles, collect_files
+from meshwit.files.python_sources import BYTECODE_FOLDER
 
 DPKG: Final = Path("/var/lib/dpkg")
 _CONDA_RECORDS: Final = b"conda-meta"
@@ -46,7 +47,7 @@ def _find_in_conda(files: Set[bytes]) -> Iterator[PackageFiles]:
                 record = msgspec.json.decode(path.read_bytes(), type=_CondaRecord)
                 listed = [os.path.join(prefix, os.fsencode(name)) for name in record.files]
                 if not files.isdisjoint(listed):
-                    yield collect_files(record.name, (file for file in listed if BYTECODE_FOLDER not in file))
+                    yield collect_files(record.name, (file for file in listed if BYTECODE_FOLDER.encode() not in file))
 
 
 def _find_in_dpkg(files: Set[bytes], programs: Set[bytes], dpkg: Path) -> Iterator[PackageFiles]:

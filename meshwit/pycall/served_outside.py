@@ -13,13 +13,14 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
+from meshwit.files.python_sources import BYTECODE_FOLDER
 from meshwit.named_paths.classifier import PathClassifier
 from meshwit.workspace.copies.layers import SIBLINGS_MAX, NotPortableError
 from meshwit.workspace.copies.outside_listing import OutsideListing, is_link
 from meshwit.workspace.entries import ABSENT_ENTRY, Entries, EntryKind, PathEntry
 from meshwit.workspace.folder_listing import is_internal_name
 from meshwit.workspace.listed_names import LISTED_FILES_MAX
-from meshwit.workspace.paths import CACHE_FOLDER, check_outside, locate
+from meshwit.workspace.paths import check_outside, locate
 
 _WITHHELD: Final = PathEntry(EntryKind.OMITTED)
 
@@ -85,7 +86,7 @@ class ServedOutside:
             names = os.listdir(locate(self._folder, folder)) if entry.kind is EntryKind.FOLDER else []
             if len(found) + len(names) > LISTED_FILES_MAX:
                 raise NotPortableError(f"needs more than {LISTED_FILES_MAX:,} files")
-            for name in (name for name in names if name != CACHE_FOLDER and not is_internal_name(name)):
+            for name in (name for name in names if name != BYTECODE_FOLDER and not is_internal_name(name)):
                 real = self._add_child(posixpath.join(folder, name), found)
                 if not real.startswith("/"):
                     inside += filter(None, [real])

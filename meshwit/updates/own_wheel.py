@@ -10,6 +10,8 @@ from importlib import metadata
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from meshwit.files.python_sources import BYTECODE_FOLDER
+
 _PACKAGE: Final = Path(__file__).parents[1]
 _WHEEL: Final = "Wheel-Version: 1.0\nGenerator: meshwit\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 
@@ -40,7 +42,7 @@ def own_wheel() -> OwnWheel:
         f"{prefix}/{file.relative_to(folder).as_posix()}": file.read_bytes()
         for prefix, folder in (("meshwit", _PACKAGE), ("meshwit/examples", examples))
         for file in folder.rglob("*")
-        if file.is_file() and file.parent.name != "__pycache__"
+        if file.is_file() and file.parent.name != BYTECODE_FOLDER
     }
     digest, about = hashlib.sha256(_record(files)).hexdigest(), f"meshwit-{installed.version}.dist-info"
     for name in (

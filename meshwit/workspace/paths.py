@@ -19,10 +19,9 @@ from pathlib import Path, PurePath
 from typing import BinaryIO, Final
 
 from meshwit.files.file_names import is_valid_name
+from meshwit.files.python_sources import BYTECODE_FOLDER
 
 _CHUNK_BYTES: Final = 1 << 20
-CACHE_FOLDER: Final = "__pycache__"
-"""Never exchanged with other devices: every Python process would change the same files."""
 
 
 def locate(folder: Path, path: bytes | str) -> Path:
@@ -86,7 +85,7 @@ def is_within(path: bytes, *folders: bytes) -> bool:
 
 def is_bytecode(path: bytes) -> bool:
     """True for Python's cache folders and their contents, of which any version will do."""
-    return CACHE_FOLDER.encode() in path.split(b"/")
+    return BYTECODE_FOLDER.encode() in path.split(b"/")
 
 
 def is_code(path: bytes) -> bool:

@@ -17,9 +17,9 @@ from functools import lru_cache
 from types import ModuleType
 from typing import Final, NamedTuple, TypeAlias
 
+from meshwit.files.python_sources import parse_strictly
 from meshwit.pycall.caller_state.main_imports import MAIN_IMPORTS, list_main_sources
 from meshwit.pycall.pickling.main_import import MAIN_MODULES
-from meshwit.pycall.pickling.main_source import parse_strictly
 from meshwit.pycall.pickling.package_versions import is_installed_module
 from meshwit.pycall.program_imports import ProgramImports, list_names, name_package
 

@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.environments.caller import origin_of
+from meshwit.files.python_sources import parse_strictly
 from meshwit.pycall.caller_context import MainImport
-from meshwit.pycall.pickling.main_source import parse_strictly
 from meshwit.pycall.pickling.package_versions import is_installed_module
 
 PLUGIN_MODULES_MAX: Final = 64

@@ -19,6 +19,7 @@ from typing import Final
 from zipimport import zipimporter
 
 from meshwit.environments.caller import editable_metadata
+from meshwit.files.python_sources import BYTECODE_FOLDER
 from meshwit.pycall.caller_state.module_edits import file_state
 from meshwit.pycall.caller_state.state_capture import edited_modules, own_module_names, own_modules
 from meshwit.pycall.own_code import is_own_file
@@ -142,7 +143,7 @@ def _package_files(place: str, folder: Path) -> dict[str, Path]:
 
 def _files_in(folder: Path) -> Iterator[Path]:
     for parent, folders, names in os.walk(folder):
-        folders[:] = [name for name in folders if name != "__pycache__" and not name.startswith(".")]
+        folders[:] = [name for name in folders if name != BYTECODE_FOLDER and not name.startswith(".")]
         for name in names:
             file = Path(parent, name)
             if file.is_file():

@@ -20,6 +20,7 @@ from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Final, NamedTuple
 
+from meshwit.files.python_sources import BYTECODE_FOLDER
 from meshwit.pycall.worker.loaded_code import code_object, is_compiled
 from meshwit.system import SYSTEM
 
@@ -175,7 +176,7 @@ def _entries(folder: str, *, deep: bool) -> Iterator[os.DirEntry[str]]:
         with contextlib.suppress(OSError), os.scandir(path) as entries:
             for entry in entries:
                 yield entry
-                is_name = entry.name.isidentifier() and entry.name != "__pycache__"
+                is_name = entry.name.isidentifier() and entry.name != BYTECODE_FOLDER
                 if deep and is_name and entry.is_dir(follow_symlinks=False):
                     folders.append(entry.path)
 

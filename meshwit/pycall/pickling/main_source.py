@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import ast
 import contextlib
-import gc
 import os
 import sys
 import warnings
 from functools import cache, lru_cache
 from pathlib import Path
+
+from meshwit.files.python_sources import parse_strictly
 
 
 def list_main_sources() -> list[str | bytes]:
@@ -30,25 +31,6 @@ def read_source(file: str | None) -> bytes:
     with contextlib.suppress(OSError):
         return Path(file or "").read_bytes()
     return b""
-
-
-def parse_strictly(text: str | bytes) -> ast.Module:
-    """Parse source. Raises SyntaxError and ValueError.
-
-    Early versions of Python 3.11, such as that of Debian 12, fail if other code parses meanwhile. Only a garbage
-    collection lets other code run, so collections wait.
-    """
-    is_collecting = gc.isenabled()
-    gc.disable()
-    try:
-        return ast.parse(text)
-    except SystemError:  # another thread has just ended its own pause
-        gc.disable()
-        is_collecting = True
-        return ast.parse(text)
-    finally:
-        if is_collecting:
-            gc.enable()
 
 
 def parse_source(text: str | bytes) -> ast.Module:

@@ -12,12 +12,13 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.blob import BlobSource
+from meshwit.files.python_sources import BYTECODE_FOLDER
 from meshwit.pycall.folder_queries import ListRecent
 from meshwit.pycall.served_folder import Commit, Describe, Read
 from meshwit.pycall.worker.folder_mirror import FolderAccess
 from meshwit.workspace.copies.folder_copy import Workspace
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry, open_content
-from meshwit.workspace.paths import CACHE_FOLDER, display_path, join_inside, parents
+from meshwit.workspace.paths import display_path, join_inside, parents
 
 _ABSENT = PathEntry(EntryKind.ABSENT)
 _Stamp = tuple[int, int]
@@ -204,7 +205,7 @@ def _regular_files(folder: str) -> dict[str, os.stat_result]:
     """The files below a folder that is changing, without Python's caches."""
     found = {}
     for parent, folders, names in os.walk(folder):
-        folders[:] = [each for each in folders if each != CACHE_FOLDER]
+        folders[:] = [each for each in folders if each != BYTECODE_FOLDER]
         for name in names:
             with contextlib.suppress(OSError):
                 if stat.S_ISREG((status := os.lstat(file := os.path.join(parent, name))).st_mode):

@@ -13,12 +13,13 @@ from typing import Final
 
 import psutil
 
+from meshwit.files.python_sources import BYTECODE_FOLDER
 from meshwit.system import SYSTEM
 from meshwit.system.home import find_homes
 from meshwit.workspace.ahead.change_log import ChangeLog
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.folder_listing import Audience, FolderListing, is_internal_name
-from meshwit.workspace.paths import CACHE_FOLDER, status_of
+from meshwit.workspace.paths import status_of
 
 LOGS_PREFIX: Final = ".meshwit-train-"
 SCAN_S: Final = 1.0
@@ -111,7 +112,7 @@ def _walk(folder: Path) -> Iterator[tuple[str, os.stat_result]]:
     for prefix in waiting:
         with contextlib.suppress(OSError):
             for name in os.listdir(folder / prefix):
-                is_skipped = name in (".git", CACHE_FOLDER) or name.startswith(LOGS_PREFIX) or is_internal_name(name)
+                is_skipped = name in (".git", BYTECODE_FOLDER) or name.startswith(LOGS_PREFIX) or is_internal_name(name)
                 if is_skipped or (status := status_of(file := folder / prefix / name)) is None:
                     continue
                 if stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):

@@ -20,6 +20,7 @@ import msgspec
 
 from meshwit.blob import BlobSource, size_text
 from meshwit.files.overwrite_protection import FileStore, Replaced
+from meshwit.files.python_sources import BYTECODE_FOLDER
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.model.display_text import count_text
 from meshwit.system import SYSTEM
@@ -34,7 +35,7 @@ from meshwit.workspace.entries import (
 )
 from meshwit.workspace.folder_listing import Audience, FolderListing, is_internal_name
 from meshwit.workspace.listed_names import LISTED_FILES_MAX
-from meshwit.workspace.paths import CACHE_FOLDER, display_path, parents
+from meshwit.workspace.paths import display_path, parents
 
 NAMED_BYTES_MAX: Final = 20 * 10**9
 OTHER_BYTES_MAX: Final = 200 * 10**6
@@ -260,7 +261,7 @@ class ManifestSurvey:
         found = []
         with os.scandir(self._file(path)) as entries:
             for entry in entries:
-                if entry.name != CACHE_FOLDER and not is_internal_name(entry.name):
+                if entry.name != BYTECODE_FOLDER and not is_internal_name(entry.name):
                     with contextlib.suppress(FileNotFoundError):
                         found.append((os.fsencode(entry.name), entry.stat(follow_symlinks=False)))
         return found

@@ -20,6 +20,7 @@ from typing import BinaryIO, Final, NamedTuple
 import msgspec
 
 from meshwit.files.copy_paths import find_copy_paths
+from meshwit.files.python_sources import BYTECODE_FOLDER
 from meshwit.system import SYSTEM
 from meshwit.system.disks.file_attributes import read_creation_time, read_flags
 from meshwit.system.disks.file_times import read_status
@@ -36,7 +37,6 @@ from meshwit.workspace.copies.placeholders import (
 )
 from meshwit.workspace.entries import ABSENT_ENTRY, ContentPacker, CopyFindings, Entries, EntryKind, PathEntry
 from meshwit.workspace.paths import (
-    CACHE_FOLDER,
     display_path,
     have_same_start,
     is_bytecode,
@@ -279,7 +279,7 @@ class ChangeFinder:
     def _walk(self) -> Iterator[tuple[bytes, os.stat_result]]:
         waiting, cache = (
             [b"" if path == b"." else path.rstrip(b"/") + b"/" for path in self._fixed],
-            os.fsencode(CACHE_FOLDER),
+            os.fsencode(BYTECODE_FOLDER),
         )
         for prefix in waiting:
             folder = os.fsencode(self._file(prefix))

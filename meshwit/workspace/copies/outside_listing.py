@@ -18,11 +18,12 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
+from meshwit.files.python_sources import BYTECODE_FOLDER
 from meshwit.workspace.copies.layers import NotPortableError
 from meshwit.workspace.credentials import PrivatePaths
 from meshwit.workspace.folder_listing import ENTRIES_MAX, UNASKED_BYTES_MAX, FolderSurvey, Listing, is_internal_name
 from meshwit.workspace.path_kinds import is_mere_place
-from meshwit.workspace.paths import CACHE_FOLDER, listed_spelling, locate, name_outside
+from meshwit.workspace.paths import listed_spelling, locate, name_outside
 
 GUARDS_MAX: Final = 1000
 """For the subfolders of one folder that are not named. Beyond that, a search of this folder causes a repeat."""
@@ -211,7 +212,7 @@ class OutsideListing:
 
 
 def _is_shown(name: str) -> bool:
-    return name != CACHE_FOLDER and not is_internal_name(name)
+    return name != BYTECODE_FOLDER and not is_internal_name(name)
 
 
 def _is_folder(status: os.stat_result) -> bool:

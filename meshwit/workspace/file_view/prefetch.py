@@ -20,11 +20,12 @@ from typing import TYPE_CHECKING, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.files.python_sources import BYTECODE_FOLDER
 from meshwit.system.mounting.shared_libraries import AROUND_BYTES, list_loaded_parts
 from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, count_blocks
 from meshwit.workspace.file_view.exports import ExportedFiles
 from meshwit.workspace.file_view.queries import FileBlocks, join_path
-from meshwit.workspace.paths import CACHE_FOLDER, is_code, is_shared_library
+from meshwit.workspace.paths import is_code, is_shared_library
 
 SIBLINGS_AFTER: Final = 3
 """Once a device has fetched this many small files or folders of one kind, it gets the others."""
@@ -36,7 +37,7 @@ _PACKAGE: Final = re.compile(rb".*/(?:site|dist)-packages/[^/]+|.*/lib(?:64)?/py
 """The top folder of an installed package, or of the standard library."""
 _METADATA: Final = b".dist-info"
 """To find plugins, a library reads the same file in each of these folders."""
-_BYTECODE: Final = b"/" + CACHE_FOLDER.encode()
+_BYTECODE: Final = b"/" + BYTECODE_FOLDER.encode()
 
 
 class PrefetchAdvisor:

@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
+from meshwit.files.python_sources import BYTECODE_FOLDER
 from meshwit.lazy import lazy_module
 from meshwit.pycall.worker.audit_events import PROGRAM_EVENTS, WRITE_FLAGS
 from meshwit.pycall.worker.journalling import native_writers
 from meshwit.pycall.worker.journalling.first_change import announce_changes
 from meshwit.pycall.worker.journalling.journalled_job import JournalledJob
 from meshwit.pycall.worker.redirection.databases import DATABASE
-from meshwit.workspace.paths import CACHE_FOLDER
 
 if TYPE_CHECKING:
     from meshwit.pycall.worker.journalling import call_journal
@@ -85,7 +85,7 @@ class ChangeWatch:
 
     def _is_own(self, path: object) -> bool:
         text = os.fsdecode(path) if isinstance(path, str | os.PathLike) else ""
-        return CACHE_FOLDER in text or any(text.startswith(os.path.join(folder, "")) for folder in self._own)
+        return BYTECODE_FOLDER in text or any(text.startswith(os.path.join(folder, "")) for folder in self._own)
 
     def watched(self, function: Callable[[Any], Any], job: JournalledJob) -> Callable[[Any], Any]:
         """Wrap a task to record its changes for a job, also if it raises."""
@@ -112,7 +112,7 @@ class ChangeWatch:
     def _note(self, event: str, arguments: tuple[Any, ...]) -> None:
         if (job := self._job) is None or (event == "open" and not arguments[2] & WRITE_FLAGS):
             return
-        if threading.get_ident() in self._busy or (type(arguments[0]) is str and CACHE_FOLDER in arguments[0]):
+        if threading.get_ident() in self._busy or (type(arguments[0]) is str and BYTECODE_FOLDER in arguments[0]):
             return
         if not (event in PROGRAM_EVENTS and _is_probing()):
             self._tell(job, lambda journal: journal.note_event(event, arguments))
