@@ -17,7 +17,7 @@ import pytest
 
 import meshwit
 from meshwit.client import session as client
-from meshwit.client.executor.slot_sharing import share_slots
+from meshwit.client.executor.pool_sizes import oversubscribe
 from meshwit.peer.exec.worker_numbers import WorkerNumbers
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.requirements.resources import Resources
@@ -157,8 +157,8 @@ def test_each_tenant_has_its_own_numbers():
 
 @pytest.mark.parametrize("resources", [Resources(cores=1), Resources(memory_bytes=1), Resources(gpus=1)])
 def test_calls_that_reserve_resources_share_no_slot(resources):
-    assert share_slots(StreamNeeds(), 9, 4, None).resources.tasks_per_slot == 3
-    assert share_slots(StreamNeeds(resources=resources), 9, 4, None) is None
+    assert oversubscribe(StreamNeeds(), 9, 4, None).resources.tasks_per_slot == 3
+    assert oversubscribe(StreamNeeds(resources=resources), 9, 4, None) is None
 
 
 ON_TWO_DEVICES = """

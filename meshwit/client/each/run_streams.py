@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 import msgspec
 
 from meshwit.bench.cores import ALL_CORES, usable_cores
+from meshwit.client import slot_sharing
 from meshwit.client.file_view_offer import choose_terms, list_copying, list_eligible
 from meshwit.client.jobs.borrowing_consent import NEEDS_PEER
 from meshwit.client.local_fallback_notice import is_in_task
@@ -74,10 +75,8 @@ if TYPE_CHECKING:
     from meshwit.client.executor import remote_streams
     from meshwit.client.executor.local_streams import LocalStream
     from meshwit.peer.control import job_messages
-    from meshwit.peer.jobs.queue import cluster_nodes
 else:
     session, job_messages = lazy_module("meshwit.client.session"), lazy_module("meshwit.peer.control.job_messages")
-    cluster_nodes = lazy_module("meshwit.peer.jobs.queue.cluster_nodes")
     run_pool = lazy_module("meshwit.client.each.run_pool")
     remote_streams = lazy_module("meshwit.client.executor.remote_streams")
 
@@ -198,7 +197,7 @@ class RunStreams:
             raise ValueError("this job has no file view, so it can have live files only if it runs on this device")
         self._for_live = require_live_paths(self.folder.view, offered) if peer and placement.has_live_paths else ""
         self.home_obstacle = str(offered.get(OBSTACLE, ""))
-        self._has_clusters = peer is not None and bool(cluster_nodes.cluster_nodes(peer.folder))
+        self._has_clusters = slot_sharing.has_clusters(peer)
         self._survey(members)
 
     def _survey(self, members: Sequence[PeerView]) -> None:
@@ -282,7 +281,7 @@ class RunStreams:
 
     def count_per_slot(self, jobs: int, slots: int) -> int:
         """How many runs must share a slot for `jobs` to work at a time; 0 if none, or if more slots may arrive."""
-        return 0 if jobs <= slots or self.borrows or self._has_clusters else -(-jobs // slots)
+        return 0 if self.borrows else slot_sharing.count_per_slot(jobs, slots, self.peer)
 
     def oversubscribe(self, jobs: int, slots: int) -> None:
         """Before the first run: let the runs share these slots, so that `jobs` of them work at a time."""

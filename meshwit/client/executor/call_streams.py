@@ -28,7 +28,7 @@ from meshwit.client.executor.call_durations import GROUPS_PER_SLOT, CallDuration
 from meshwit.client.executor.call_groups import CallGroup
 from meshwit.client.executor.calls_by_name import RepeatedCalls, SharedFunctions
 from meshwit.client.executor.direct_calls import DirectCalls
-from meshwit.client.executor.slot_sharing import restrict_to_home, share_slots, warn_of_old_devices
+from meshwit.client.executor.pool_sizes import oversubscribe, restrict_to_home, warn_of_old_devices
 from meshwit.client.executor.task_limit import TaskLimit
 from meshwit.client.local_fallback_notice import is_in_task, warn_unusable_members, warn_working_alone
 from meshwit.client.streams import Stream
@@ -174,7 +174,7 @@ class CallStreams:
 
     Args:
         here: use an in-process peer even if one runs on this device.
-        tasks_max: concurrent tasks; see `slot_sharing` if they exceed the slots.
+        tasks_max: concurrent tasks; see `pool_sizes` if they exceed the slots.
         initializer: called with its arguments in each process before its first task.
         per_process: calls after which a process is replaced; 0 for never.
         imports_main: each process imports the main file before that.
@@ -551,7 +551,7 @@ class CallStreams:
         stream = self._open_stream(form, needs, snapshot)
         # In a large mesh, a new stream knows only the first few devices.
         slots = stream.slots if needs.requires else max(stream.slots, self._own_slots)
-        if shared := share_slots(needs, size, slots, self._peer):
+        if shared := oversubscribe(needs, size, slots, self._peer):
             stream.close()
             needs, stream = shared, self._open_stream(form, shared, snapshot)
             stream.window_min = size

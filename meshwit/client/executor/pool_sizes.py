@@ -13,23 +13,22 @@ from msgspec.structs import replace
 
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.console import log_warning
-from meshwit.lazy import lazy_module
+from meshwit.client.slot_sharing import count_per_slot
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.pycall.worker.file_guard import SHARED_STATE
 from meshwit.requirements.resources import NO_RESOURCES
 
-_cluster_nodes = lazy_module("meshwit.peer.jobs.queue.cluster_nodes")
 _SHARED_STATE_NAMES: Final = [(module.encode(), name.encode()) for module, name in SHARED_STATE]
 
 
-def share_slots(needs: StreamNeeds, size: int, slots: int, peer: ControlClient | None) -> StreamNeeds | None:
+def oversubscribe(needs: StreamNeeds, size: int, slots: int, peer: ControlClient | None) -> StreamNeeds | None:
     """Return the needs with which `size` calls run at a time on these slots; None if they need not or must not share.
 
-    Calls that reserve resources never share, and a cluster adds slots when calls are waiting.
+    Calls that reserve resources never share.
     """
-    if size <= slots or needs.resources != NO_RESOURCES or (peer and _cluster_nodes.cluster_nodes(peer.folder)):
+    if needs.resources != NO_RESOURCES or not (count := count_per_slot(size, slots, peer)):
         return None
-    return replace(needs, resources=replace(needs.resources, tasks_per_slot=-(-size // slots)))
+    return replace(needs, resources=replace(needs.resources, tasks_per_slot=count))
 
 
 def restrict_to_home(needs: StreamNeeds, pickles: Iterable[object]) -> StreamNeeds:
