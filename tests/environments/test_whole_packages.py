@@ -13,8 +13,8 @@ from meshwit.environments.inventory import Inventory
 from meshwit.environments.package_order import LIMIT_VARIABLE, Need, find_limit, rank_packages
 from meshwit.environments.system_packages import find_owners
 from meshwit.files.blob_store import BlobStore
-from meshwit.peer.delivery.package_queue import PackageQueue
-from meshwit.peer.delivery.package_sets import store_package
+from meshwit.peer.delivery.software.package_queue import PackageQueue
+from meshwit.peer.delivery.software.package_sets import store_package
 from meshwit.pycall.interpreters.probing import probe_python
 from meshwit.workspace.ahead.change_sets import FolderState
 from tests.environments.packages import copied_python, install

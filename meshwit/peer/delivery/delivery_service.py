@@ -48,6 +48,7 @@ from meshwit.peer.delivery.missing_folders import describe_missing_folder
 from meshwit.peer.delivery.readiness import Obstacle, SentSoftware, find_obstacle
 from meshwit.peer.delivery.record_feed import RecordFeed
 from meshwit.peer.delivery.sending_ahead import InputSending
+from meshwit.peer.delivery.software.software_feeds import SoftwareFeeds
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.replication import Term
@@ -108,6 +109,7 @@ class DeliveryService:
         assert engine.replicated is not None
         self.private = PrivatePartStore(engine, profile)
         self.sending = InputSending(engine, self.private)
+        self.software = SoftwareFeeds(engine, self.sending)
         self.feed = RecordFeed(engine)
         self.find_map_obstacle: Callable[[JobSpec, Sequence[PeerId]], Awaitable[Obstacle]] | None = None
         self.held = HeldJobs(engine)
@@ -200,7 +202,7 @@ class DeliveryService:
                 left_out=terms.left_out,
             )
         else:
-            sent = self.folders.describe_software(spec.id)
+            sent = self.software.describe(spec.id)
         has_views = all(map(self.sending.can_share_software, standbys))
         has_platform = any(map(self.sending.has_same_platform, standbys))
         return find_obstacle(terms, sent, missing, has_views=has_views, has_platform=has_platform)

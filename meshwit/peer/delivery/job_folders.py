@@ -10,26 +10,23 @@ import asyncio
 import contextlib
 import logging
 import os
-import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 import msgspec
 
-from meshwit.cancel_shield import wait_shielded
 from meshwit.files.file_authors import Author
-from meshwit.lazy import lazy_module
 from meshwit.model.delivery import DeliveryTerms, JobKind
-from meshwit.model.ids import PeerId
 from meshwit.model.job_variables import CallerEnvironment
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.delivery.messages import RecordQuery
-from meshwit.peer.delivery.readiness import SentSoftware
 from meshwit.peer.delivery.record_feed import RecordFeed
 from meshwit.peer.delivery.sending_ahead import InputSending
+from meshwit.peer.delivery.software.software_feeds import SoftwareFeeds
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.value_effects import recapture_changes, set_logging
@@ -38,12 +35,10 @@ from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.records import ChangesRecord, JobSpec, decode_body
 from meshwit.peer.replication.store.replay import Replay
 from meshwit.pycall.caller_context import CallerContext
-from meshwit.system import SYSTEM
-from meshwit.system.home import find_homes
 from meshwit.workspace.ahead import change_log
 from meshwit.workspace.ahead.change_delivery import FolderArrival
 from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet, LogReader
-from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, decode_sets, list_package_blobs
+from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, decode_sets
 from meshwit.workspace.ahead.folder_setup import FolderSetup
 from meshwit.workspace.ahead.losing_terms import carry_over
 from meshwit.workspace.ahead.manifest import (
@@ -57,20 +52,12 @@ from meshwit.workspace.ahead.manifest import (
 )
 from meshwit.workspace.ahead.stand_in import lay_out
 from meshwit.workspace.commits.destination import Destination
-from meshwit.workspace.commits.journal_folders import hold_lock, journal_path, undo_folder
+from meshwit.workspace.commits.journal_folders import journal_path
 from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.file_view.availability import FILE_VIEW, is_wanted
-from meshwit.workspace.paths import remove_tree, status_of
+from meshwit.workspace.paths import remove_tree
 
-if TYPE_CHECKING:
-    from meshwit.peer.delivery import named_programs, software_sending
-else:
-    named_programs = lazy_module("meshwit.peer.delivery.named_programs")
-    software_sending = lazy_module("meshwit.peer.delivery.software_sending")
-
-TRACE_EVERY_S: Final = 0.7
 WAIT_S: Final = 0.5
-OFFER_AGAIN_S: Final = 30.0
 READING_SHARE: Final = 0.2
 """The share of the time in which the folder of a running job is read. More would slow its tasks down."""
 _READING_TURN_S: Final = 0.05
@@ -82,6 +69,7 @@ class DeliveryState(Protocol):
 
     feed: RecordFeed
     sending: InputSending
+    software: SoftwareFeeds
 
     def folder_of(self, job: str) -> Path: ...
     def is_pending(self, job: str) -> bool: ...
@@ -103,10 +91,6 @@ class _OpenFolder:
     setup: FolderSetup
     reader: LogReader
     unrecorded: list[ChangeSet] = field(default_factory=list)
-    tracing: asyncio.Task[None] | None = None
-    awaits_software: bool = False
-    is_sending_software: bool = False
-    software: SentSoftware = field(default_factory=SentSoftware)
     is_withheld: bool = False
     is_stale: bool = False
 
@@ -187,23 +171,10 @@ class JobFolders:
     def close(self, job: str) -> None:
         """This peer no longer leads a job."""
         if (opened := self._open.pop(job, None)) is not None:
-            if opened.tracing is not None:
-                opened.tracing.cancel()
+            self._deliveries.software.stop(job)
             if (place := opened.setup.log.parent) != self._deliveries.folder_of(job):
                 for obsolete in (journal_path(opened.setup.folder, job), place):
                     asyncio.get_running_loop().run_in_executor(None, remove_tree, obsolete)
-
-    def awaits_software(self, job: str) -> bool:
-        """Whether the files of a job's first runs have yet to reach its standbys."""
-        return job in self._open and self._open[job].awaits_software
-
-    def is_sending_software(self, job: str) -> bool:
-        """Whether some are on their way."""
-        return job in self._open and self._open[job].is_sending_software
-
-    def describe_software(self, job: str) -> SentSoftware:
-        """Return what has arrived."""
-        return self._open[job].software if job in self._open else SentSoftware()
 
     def is_stale(self, job: str) -> bool:
         """Whether a job that is led here has made changes which its standbys cannot know."""
@@ -244,9 +215,14 @@ class JobFolders:
             prepare(running, spec)
         base = next((change_set.base for change_set in reversed(opened.unrecorded) if change_set.base), None)
         if opened.setup.trace is not None and base is not None and spec.delivery is not None:
-            opened.software = SentSoftware(is_pending=True)
-            opened.tracing = asyncio.create_task(self._send_software(spec.id, opened, base, spec.delivery))
+            record = partial(self._record_software, spec.id)
+            self._deliveries.software.start(spec.id, opened.setup, base, spec.delivery, record)
         self.record_changes(spec.id)
+
+    def _record_software(self, job: str, sets: list[ChangeSet]) -> None:
+        self.record_changes(job)  # the changes that it may have seen come first
+        self._open[job].unrecorded += sets
+        self.record_changes(job)
 
     # --- the submitter -----------------------------------------------------------------------------------------------
 
@@ -263,97 +239,17 @@ class JobFolders:
         runs = carry_over(log, reader, arrival.state, is_adopted=spec.ticket.kind == JobKind.TRAIN or not encoded)
         log.capture(path for path in arrival.withheld if not (setup.folder / os.fsdecode(path)).is_dir())
         earlier = arrival.state.manifest if encoded else load_manifest(_manifest_of(spec), store)
-        manifest = ManifestSurvey(earlier, store, self._list_private(), self._find_room()).take()
+        manifest = ManifestSurvey(earlier, store, self._sending.list_private_folders(), self._find_room()).take()
         return _OpenFolder(setup, reader, [*runs, self._make_base(manifest)])
-
-    def _list_private(self) -> list[Path]:
-        return [*self._engine.device.private, *find_homes(), undo_folder(), SYSTEM.cache_folder()]
 
     def _find_room(self) -> int:
         return find_room(self._store.folder, has_standby=self._has_standby())
 
     def _has_standby(self) -> bool:
-        return bool(self._list_own_peers())
-
-    def _list_own_peers(self) -> list[PeerId]:
-        return list(filter(self._engine.mesh.is_own, self._engine.linked_peers()))
+        return bool(self._sending.list_own_peers())
 
     def _make_base(self, manifest: FolderManifest) -> ChangeSet:
         return ChangeSet(base=store_manifest(manifest, self._store), inputs=list_blobs(manifest.entries))
-
-    async def add_software(self, terms: DeliveryTerms, variables: Mapping[str, str]) -> DeliveryTerms:
-        """Add its software to the terms of a scheduled job, which may start without any run on this device."""
-        if terms.programs is None or terms.manifest is None or terms.starts_at_home:
-            return terms
-        able = list(filter(self._sending.can_share_software, self._list_own_peers()))
-        if not (able and is_wanted(variables)) or named_programs.relies_on_installed(terms.programs):
-            return terms
-        try:
-            room = max(await self._sending.ask_for_room(able))  # it is kept by those that accept it
-            sending = await self._begin_sending(StoredContent(*terms.manifest), terms, variables, room)
-            return await asyncio.to_thread(sending.complete_terms, terms)
-        except (OSError, ValueError) as reason:
-            raise PeerError(f"the job's programs cannot be sent ahead: {reason}") from None
-
-    async def _begin_sending(
-        self, base: StoredContent, terms: DeliveryTerms, variables: Mapping[str, str], room: int
-    ) -> software_sending.SoftwareSending:
-        engine, private = self._engine, self._list_private()
-        return await asyncio.to_thread(
-            lambda: software_sending.SoftwareSending(engine, base, terms, variables, private, room)
-        )
-
-    async def _send_software(self, job: str, opened: _OpenFolder, base: StoredContent, terms: DeliveryTerms) -> None:
-        trace = opened.setup.trace
-        assert trace is not None
-        while not any(map(self._sending.can_share_software, self._sending.list_ready(job))):
-            await asyncio.sleep(TRACE_EVERY_S)
-        opened.awaits_software = terms.programs is not None
-        while not trace.exists() and (terms.programs is None or named_programs.relies_on_installed(terms.programs)):
-            opened.software = SentSoftware()
-            await asyncio.sleep(TRACE_EVERY_S)
-        opened.is_sending_software, opened.software = True, SentSoftware(is_pending=True)
-        try:
-            room = min(await self._sending.ask_for_room(self._sending.list_ready(job)), default=sys.maxsize)
-            await self._follow_trace(job, opened, await self._begin_sending(base, terms, opened.setup.variables, room))
-        except (OSError, ValueError) as reason:
-            opened.is_sending_software = opened.awaits_software = False
-            opened.software = SentSoftware(unsent=f"its programs cannot be sent ahead ({reason})")
-            _log.warning("the programs of the job %s cannot be sent ahead: %s", job, reason)
-
-    async def _follow_trace(self, job: str, opened: _OpenFolder, sending: software_sending.SoftwareSending) -> None:
-        """Send software for as long as this peer leads a job."""
-        trace, sent_size = opened.setup.trace, 0
-        assert trace is not None
-        while True:
-            if (size := status.st_size if (status := status_of(trace)) else 0) == sent_size and not sending.has_more:
-                # Python may be importing for a while before it opens a model or its settings.
-                is_early = size == 0 or (bool(opened.software.whole) and opened.software.traced is None)
-                opened.is_sending_software, opened.awaits_software = False, is_early
-                await asyncio.sleep(TRACE_EVERY_S)
-                continue
-            opened.is_sending_software, sent_size = True, size
-            sets = await asyncio.to_thread(_take_software, sending, opened.setup)
-            if blobs := list_package_blobs(sets):
-                await self._offer_packages(job, opened, blobs)
-            self.record_changes(job)  # the changes that it may have seen come first
-            opened.unrecorded += sets
-            self.record_changes(job)
-            software = await asyncio.to_thread(sending.describe, trace, size)
-            await wait_shielded(self._replication.secured(job))
-            opened.software = software
-            if not sending.has_more:
-                await asyncio.sleep(TRACE_EVERY_S)
-
-    async def _offer_packages(self, job: str, opened: _OpenFolder, blobs: list[BlobRef]) -> None:
-        """Return once a standby has them. Its link may come back, and its owner may make room."""
-        while True:
-            opened.is_sending_software, opened.software = True, opened.software._replace(is_pending=True, unsent="")
-            if not (refusal := await self._sending.offer_to_standbys(job, blobs)):
-                return
-            opened.is_sending_software = False
-            opened.software = opened.software._replace(unsent=f"its packages cannot be sent ahead ({refusal})")
-            await asyncio.sleep(OFFER_AGAIN_S)
 
     # --- a job that is running already; see `job_protection` ---------------------------------------------------------
 
@@ -377,7 +273,9 @@ class JobFolders:
         # Only what is in a set counts as an output for `meshwit result --out`.
         outputs = (os.fsencode(path) for path in earlier if not os.path.isabs(path))
         stamp = await asyncio.to_thread(log.capture_late, outputs)
-        survey = await asyncio.to_thread(ManifestSurvey, manifest, self._store, self._list_private(), self._find_room())
+        survey = await asyncio.to_thread(
+            ManifestSurvey, manifest, self._store, self._sending.list_private_folders(), self._find_room()
+        )
         taken = await asyncio.to_thread(survey.take, pace)
         await leaders.evaluate(running, recapture_changes, stamp)
         terms = await asyncio.to_thread(lambda: add_manifest(terms, taken, self._store, survey.describe_unsent()))
@@ -455,12 +353,6 @@ class JobFolders:
         with contextlib.suppress(FileNotFoundError):
             reader.offset = setup.log.stat().st_size
         return _OpenFolder(setup._replace(folder=stand_in.folder), reader, first)
-
-
-def _take_software(sending: software_sending.SoftwareSending, setup: FolderSetup) -> list[ChangeSet]:
-    sets = sending.take(setup.trace if setup.trace and setup.trace.exists() else None)
-    with hold_lock(setup.log.with_suffix(".lock")):  # a run whose changes were read is in the log by then
-        return sets
 
 
 def _list_scheduled_software(spec: JobSpec) -> list[ChangeSet]:

@@ -34,6 +34,7 @@ from meshwit.peer.delivery.delivery_service import DeliveryService
 from meshwit.peer.delivery.job_secrets import PrivateJobParts
 from meshwit.peer.delivery.messages import DeliveryReceipt
 from meshwit.peer.delivery.readiness import describe_protection, is_long
+from meshwit.peer.delivery.software.software_feeds import FeedPhase
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.job_resumer import has_files
 from meshwit.peer.leader.running_job import RunningJob
@@ -167,7 +168,7 @@ class JobProtection:
     async def _report_standbys(self, running: RunningJob, requirements: Sequence[str], *, is_announced: bool) -> None:
         """Keep `running.protection` up to date while this peer leads the job."""
         while (term := self._replication.term(running.id)) and term.log == (running.epoch, self._engine.me):
-            is_about_to_change = self._deliveries.folders.is_sending_software(running.id)
+            is_about_to_change = self._deliveries.software.find_phase(running.id) is FeedPhase.SENDING
             state = None if is_about_to_change else await self._describe(running, requirements)
             if state is not None and state.text != running.protection:
                 await wait_shielded(self._replication.secured(running.id))  # a new standby has to catch up

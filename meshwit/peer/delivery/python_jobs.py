@@ -71,7 +71,7 @@ class PythonJobs:
             with contextlib.suppress(PeerError):
                 lacking.update(await engine.services.calls.call(peer, "lacking-packages", survey, list[str]))
 
-        await asyncio.gather(*map(ask, filter(engine.mesh.is_own, engine.linked_peers())))
+        await asyncio.gather(*map(ask, self._deliveries.sending.list_own_peers()))
         return [pin.name for pin in survey.pins if pin.name in lacking]
 
     async def _list_lacking(self, peer: PeerId, survey: PackageSurvey) -> list[str]:
@@ -128,7 +128,7 @@ class PythonJobs:
         running = next((job for job in engine.leader_service.jobs if job.id == spec.id), None)
         first = await self._read_first_calls(running, spec) if running and caller.files.runs_at_home else None
         has_views = bool(caller.view) and all(map(self._deliveries.sending.can_share_software, standbys))
-        left_out = self._deliveries.folders.describe_software(spec.id).left_out if has_views else ""
+        left_out = self._deliveries.software.describe(spec.id).left_out if has_views else ""
         obstacle = find_map_obstacle(caller.files, first, has_views=has_views)
         return obstacle._replace(caveat=left_out or (spec.delivery.left_out if spec.delivery else ""))
 
@@ -145,7 +145,7 @@ class PythonJobs:
             except (OSError, ValueError):
                 return FirstCalls()
         first = await asyncio.to_thread(self._readers[running].read)
-        software = self._deliveries.folders.describe_software(spec.id)
+        software = self._deliveries.software.describe(spec.id)
         is_sent = software.traced is not None and not software.is_pending
         return first._replace(is_software_sent=is_sent, unsent=software.unsent)
 

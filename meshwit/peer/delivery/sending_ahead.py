@@ -8,6 +8,7 @@ import os
 import shutil
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -27,7 +28,10 @@ from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.takeover_handler import CannotLeadError
 from meshwit.requirements.expressions import parse_requirement
+from meshwit.system import SYSTEM
+from meshwit.system.home import find_homes
 from meshwit.workspace.ahead.manifest import find_room
+from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.file_view.availability import FILE_VIEW
 
 _OFFERED_MAX: Final = 10_000
@@ -119,6 +123,14 @@ class InputSending:
         """Return the standbys that store a job which is led here."""
         tracked = self._replication.core.jobs.get(job)
         return [peer for peer, standby in tracked.replicas.standbys.items() if standby.has] if tracked else []
+
+    def list_own_peers(self) -> list[PeerId]:
+        """Return the owner's other devices that are connected."""
+        return list(filter(self._engine.mesh.is_own, self._engine.linked_peers()))
+
+    def list_private_folders(self) -> list[Path]:
+        """Return the folders of this device that are never sent."""
+        return [*self._engine.device.private, *find_homes(), undo_folder(), SYSTEM.cache_folder()]
 
     def can_protect(self, peer: PeerId) -> bool:
         """Whether a peer could take the folder of a running job, or the programs of a scheduled one."""

@@ -146,7 +146,7 @@ class QueuedJobs(JobRequests):
                 options, after=await self._resolve_after(options.after, limited_guest(asked))
             )
         if asked.delivery is not None and asked.surroundings is not None:
-            terms = await self.deliveries.folders.add_software(asked.delivery, asked.surroundings.variables)
+            terms = await self.deliveries.software.add_to_terms(asked.delivery, asked.surroundings.variables)
             asked = msgspec.structs.replace(asked, delivery=terms)
         spec, buffers = self._specify(msgspec.structs.replace(asked, queue=options), compiled)
         plan, notice = await self.scheduled.add(

@@ -25,6 +25,7 @@ from meshwit.peer.delivery.delivery_service import DeliveryService
 from meshwit.peer.delivery.job_secrets import PrivateJobParts
 from meshwit.peer.delivery.messages import SendingView
 from meshwit.peer.delivery.scene_refresh import renew_inputs
+from meshwit.peer.delivery.software.software_feeds import FeedPhase
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.known_jobs import ticket_fields
 from meshwit.peer.jobs.queue.start_times import StartTimes, parse_start_times
@@ -159,10 +160,9 @@ class ScheduledJobs:
             if spec := self._replicated.replication.stored_jobs.specs.get(job):
                 obstacle = await self.deliveries.find_obstacle(spec, self.deliveries.sending.list_ready(job))
                 view = view.with_obstacle(obstacle)
+            phase = self.deliveries.software.find_phase(job)
             return msgspec.structs.replace(
-                view,
-                awaits_software=self.deliveries.folders.awaits_software(job),
-                is_sending_software=self.deliveries.folders.is_sending_software(job),
+                view, awaits_software=phase is not FeedPhase.IDLE, is_sending_software=phase is FeedPhase.SENDING
             )
         spec = (await self._payload(job)).spec  # first, since keepers may change meanwhile
         others = {device: state for device, state in self.timetable.keepers(job).items() if device != self._engine.me}

@@ -19,9 +19,9 @@ from meshwit.environments.package_order import Need, describe_left_out, describe
 from meshwit.lazy import lazy_module
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.peer.delivery.named_programs import is_python
-from meshwit.peer.delivery.package_queue import PackageQueue, QueuedPackage, measure_files
-from meshwit.peer.delivery.package_sets import store_package
 from meshwit.peer.delivery.readiness import SentSoftware
+from meshwit.peer.delivery.software.package_queue import PackageQueue, QueuedPackage, measure_files
+from meshwit.peer.delivery.software.package_sets import store_package
 from meshwit.peer.engine import JobEngine
 from meshwit.pycall.interpreters.probing import probe_python
 from meshwit.system import known_tools

@@ -1,0 +1,1 @@
+"""The programs and packages that a job takes along to standbys with a file view."""
