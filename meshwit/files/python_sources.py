@@ -1,4 +1,7 @@
-"""How meshwit parses Python's source files, and where Python keeps their bytecode."""
+"""How meshwit parses Python's source files, and where Python keeps their bytecode.
+
+The interpreter of a command loads this too, which may be Python 3.9. So it may import only the standard library.
+"""
 
 from __future__ import annotations
 
