@@ -77,7 +77,8 @@ class FileAccesses:
     @property
     def is_busy(self) -> bool:
         """True within one of these methods, whose own file accesses do not count."""
-        return self._busy_thread == threading.get_ident()
+        # An audit hook also asks while Python ends, when the globals of this module are gone.
+        return self._busy_thread != 0 and self._busy_thread == threading.get_ident()
 
     @property
     def has_written(self) -> bool:

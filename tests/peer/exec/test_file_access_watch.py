@@ -29,6 +29,30 @@ def test_home_in_system_folder_is_device_local(tmp_path):
     assert said.startswith(f"uses the file {home}")
 
 
+ENDING = """
+import os, sys
+from pathlib import Path
+from meshwit.files.blob_store import BlobStore
+from meshwit.pycall.worker.file_accesses import FileAccesses, Workspace
+from meshwit.pycall.worker.file_guard import ForeignFiles
+
+class Log:
+    def __del__(self, open=os.open, write=os.write, path=os.devnull):
+        open(path, 0)
+        write(1, b"closed")
+
+folder = Path(sys.argv[1])
+store = BlobStore(folder / "blobs")
+ForeignFiles(folder / "work", [], folder / "modules", FileAccesses(Workspace(folder, store), store))
+sys.kept = list(sys.modules.values()), Log()  # Python empties these modules, and `sys` last
+"""
+
+
+def test_a_finalizer_can_open_files_while_python_ends(tmp_path):
+    ended = subprocess.run([sys.executable, "-c", ENDING, str(tmp_path)], capture_output=True, text=True, check=True)
+    assert (ended.stdout, ended.stderr) == ("closed", "")
+
+
 ASKED = """
 import glob, os, pickle, sys, tempfile
 from pathlib import Path
