@@ -17,7 +17,7 @@ from typing import NoReturn
 import pytest
 
 ROOT = Path(__file__).parents[1]
-SHARES = range(1, 17)
+SHARES = range(1, 25)
 """With fewer shares CI takes longer. With more, a broken long test stays unnoticed for more commits."""
 GROUP_SIZE = 24
 """At most so many tests of a module go to one share. Smaller groups balance better, but each sets up the fixtures."""
