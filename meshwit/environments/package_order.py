@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import re
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from packaging.utils import canonicalize_name
 
@@ -28,12 +28,22 @@ class Need(enum.IntEnum):
     UNKNOWN = 2
 
 
-def find_limit(variables: Mapping[str, str]) -> int:
-    """Return the bytes of packages that a job with these variables takes along. Raises ValueError."""
+class PackageBudget(NamedTuple):
+    """The bytes of packages that a job takes along, and the reason for leaving out one that does not fit."""
+
+    size: int
+    reason: str
+
+
+def find_budget(variables: Mapping[str, str], room: int) -> PackageBudget:
+    """Return the budget of a job with these variables, whose devices have this much room. Raises ValueError."""
     try:
-        return parse_size(variables[LIMIT_VARIABLE]) if variables.get(LIMIT_VARIABLE) else PACKAGE_BYTES_MAX
+        limit = parse_size(variables[LIMIT_VARIABLE]) if variables.get(LIMIT_VARIABLE) else PACKAGE_BYTES_MAX
     except ValueError as reason:
         raise ValueError(f"{LIMIT_VARIABLE}: {reason}") from None
+    if room < limit:
+        return PackageBudget(room, "a disk is too full")
+    return PackageBudget(limit, f"{LIMIT_VARIABLE} allows {size_text(limit)}")
 
 
 def rank_packages(inventory: Inventory, modules: Iterable[str], requirements: Iterable[str] = ()) -> dict[str, Need]:
@@ -44,11 +54,6 @@ def rank_packages(inventory: Inventory, modules: Iterable[str], requirements: It
     optional = [pin.name for pin in inventory.pin_packages((), extras, {}).pins]
     needs = dict.fromkeys(inventory.packages, Need.UNKNOWN)
     return needs | dict.fromkeys(optional, Need.OPTIONAL) | dict.fromkeys(used, Need.USED)
-
-
-def describe_limit(limit: int) -> str:
-    """Return the reason for leaving out a package that does not fit."""
-    return f"{LIMIT_VARIABLE} allows {size_text(limit)}"
 
 
 def describe_left_out(names: Mapping[str, list[str]]) -> str:

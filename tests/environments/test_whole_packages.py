@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from meshwit.environments.inventory import Inventory
-from meshwit.environments.package_order import LIMIT_VARIABLE, Need, find_limit, rank_packages
+from meshwit.environments.package_order import LIMIT_VARIABLE, Need, find_budget, rank_packages
 from meshwit.environments.system_packages import find_owners
 from meshwit.files.blob_store import BlobStore
 from meshwit.peer.delivery.software.package_queue import PackageQueue
@@ -42,9 +42,10 @@ def test_used_packages_come_before_their_extras_and_the_rest(tmp_path):
 
 
 def test_the_limit_can_be_changed():
-    assert [find_limit(each) for each in ({}, {LIMIT_VARIABLE: "5 GB"}, {LIMIT_VARIABLE: "0"})] == [10**9, 5 * 10**9, 0]
+    settings = {}, {LIMIT_VARIABLE: "5 GB"}, {LIMIT_VARIABLE: "0"}
+    assert [find_budget(each, 10**12).size for each in settings] == [10**9, 5 * 10**9, 0]
     with pytest.raises(ValueError, match=LIMIT_VARIABLE):
-        find_limit({LIMIT_VARIABLE: "all"})
+        find_budget({LIMIT_VARIABLE: "all"}, 10**12)
 
 
 @on_linux

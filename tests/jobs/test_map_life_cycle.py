@@ -253,19 +253,36 @@ print(meshwit.map(scale, range(6), detach=True).id)
 """
 
 
-def test_a_detached_map_without_a_view_takes_along_packages_that_it_has_not_imported(desk, mesh):
+def run_late_import(desk, mesh, atlas_bytes, variables=""):
+    """Finish the map without its submitter, which also has a large unused package. Returns its id and messages."""
     shell = mesh.shell()
     (packages := shell.folder / "site-packages").mkdir()
     install_from_folder(packages, "lab", "1.0", code="GAIN = 100")
-    install_from_folder(packages, "atlas", "1.0", code=f"# {'x' * 2 * 10**6}")
+    install_from_folder(packages, "atlas", "1.0", code=f"# {'x' * atlas_bytes}")
     (shell.folder / "main.py").write_text(LATE_IMPORT)
     (shell.folder / ".meshwitignore").write_text("site-packages/\nwheels/\n")
     desk.give(shell.folder)
-    submitted = shell(f"PEER={mesh.laptop.peer.pid} MESHWIT_FILE_VIEW=off MESHWIT_PACKAGE_LIMIT=1MB python main.py")
-    assert "may be switched off" in submitted.stderr and "not sent (atlas:" in submitted.stderr, submitted.stderr
+    submitted = shell(f"PEER={mesh.laptop.peer.pid} MESHWIT_FILE_VIEW=off {variables} python main.py")
+    assert "may be switched off" in submitted.stderr, submitted.stderr
     mesh.switch_off()
     job = submitted.stdout.strip()
     view = mesh.wait(job, lambda view: view["state"] in ("held", "completed"), mesh.box)
     assert view["state"] == "completed", view["held_question"]
+    return job, submitted.stderr
+
+
+def test_a_detached_map_without_a_view_takes_along_packages_that_it_has_not_imported(desk, mesh):
+    job, messages = run_late_import(desk, mesh, 2 * 10**6, "MESHWIT_PACKAGE_LIMIT=1MB")
+    assert "not sent (atlas: MESHWIT_PACKAGE_LIMIT" in messages
     fetched = mesh.box.run("result", job, "--json", "--out", str(mesh.box.user_home / job))
     assert json.loads(fetched.stdout)["values"] == [0, 1, 2, 3, 400, 500]
+
+
+def test_a_standby_with_a_small_disk_gets_the_wheels_that_fit_and_the_others_are_named():
+    def shrink_disk(desk):
+        (blobs := desk.devices[1].cache / "blobs").mkdir()
+        desk.configure(desk.devices[1], disks={str(blobs): "60M"})
+
+    with desk_of(2, *OPTIONS, prepare=shrink_disk) as desk:
+        _, messages = run_late_import(desk, LaptopMesh(desk.devices, desk.shell), 30 * 10**6)
+    assert "not sent (atlas: a disk is too full" in messages

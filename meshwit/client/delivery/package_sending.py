@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import sys
 from collections.abc import Collection
 from functools import partial
 
@@ -12,12 +13,13 @@ import msgspec
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.environments.descriptions import CallerPython, PackagePin
 from meshwit.environments.inventory import inventory_of
-from meshwit.environments.package_order import Need, describe_left_out, describe_limit, find_limit, rank_packages
+from meshwit.environments.package_order import Need, describe_left_out, find_budget, rank_packages
 from meshwit.environments.repacking import write_wheel
 from meshwit.environments.sent_packages import pack_metadata, pin_portable
 from meshwit.files.blob_store import BlobStore
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.peer.delivery.stored_callers import PackageSurvey
+from meshwit.peer.protocol.peer_calls import TAKES_PACKAGES
 
 
 class WheelSending:
@@ -44,18 +46,16 @@ class WheelSending:
         needs = rank_packages(self._inventory, self._modules, self._python.declared.requirements)
         packages = (self._inventory.packages[name] for name, need in needs.items() if need is not Need.USED)
         pins = [each.pin for each in packages if each.pin.tags and not each.is_editable and each.name != "meshwit"]
-        limit, left_out = find_limit(os.environ), []
-        room = limit - sum(size for _, size in self._used.values())
-        for pin in sorted(
-            self._list_lacking(pins, view_arch, max(room, 0)), key=lambda pin: (needs[pin.name], pin.size)
-        ):
+        budget, left_out = find_budget(os.environ, self._ask_for_room()), []
+        room = budget.size - sum(size for _, size in self._used.values())
+        for pin in sorted(self._list_lacking(pins, view_arch), key=lambda pin: (needs[pin.name], pin.size)):
             if pin.size <= room:
                 with contextlib.suppress(FileNotFoundError):  # a damaged package must not stop a job that never uses it
                     self._others[pin.name] = self._store_wheel(pin)
                     room -= pin.size
             if pin.name not in self._others:
                 left_out.append(pin.name)
-        self._left_out = describe_left_out({describe_limit(limit): left_out})
+        self._left_out = describe_left_out({budget.reason: left_out})
 
     def complete(self, terms: DeliveryTerms) -> tuple[DeliveryTerms, str]:
         """Return the terms with the wheels, and the hash of their `sent_packages`."""
@@ -65,8 +65,13 @@ class WheelSending:
         changed = {"inputs": inputs, "package_blobs": list(self._others.values()), "left_out": self._left_out}
         return msgspec.structs.replace(terms, **changed), metadata.hash
 
-    def _list_lacking(self, pins: list[PackagePin], view_arch: str, bytes_max: int = 0) -> list[PackagePin]:
-        survey = msgspec.to_builtins(PackageSurvey(self._python.version, pins, view_arch, bytes_max))
+    def _ask_for_room(self) -> int:
+        """A peer that was started before meshwit was updated cannot tell."""
+        can_tell = TAKES_PACKAGES in self._peer.mesh().me.capabilities
+        return self._peer.call("package-room", int) if can_tell else sys.maxsize
+
+    def _list_lacking(self, pins: list[PackagePin], view_arch: str) -> list[PackagePin]:
+        survey = msgspec.to_builtins(PackageSurvey(self._python.version, pins, view_arch))
         lacking = self._peer.call("lacking-packages", list[str], survey) if pins else []
         return [pin for pin in pins if pin.name in lacking]
 

@@ -80,11 +80,7 @@ class PythonJobs:
         lacking: list[str] = await asyncio.to_thread(_sent_packages.list_lacking, survey.pins, survey.python)
         has_view = survey.view_arch and not explain_copying(self._engine.capabilities, survey.view_arch)
         size = sum(pin.size for pin in survey.pins if pin.name in lacking)
-        if has_view and size > AT_ONCE_BYTES_MAX:
-            return []
-        if min(size, survey.bytes_max) > await self._deliveries.sending.measure_room():
-            return []
-        return lacking
+        return [] if has_view and size > AT_ONCE_BYTES_MAX else lacking
 
     def _load_caller(self, spec: JobSpec) -> StoredCaller | None:
         terms = spec.delivery

@@ -190,12 +190,16 @@ class InputSending:
                 rooms[peer] = await self._engine.services.calls.call(peer, "package-room", None, int, 2.0)
         return list(rooms.values())
 
+    async def find_package_room(self) -> int:
+        """The bytes of packages that this device and at least one other device of its owner have room for."""
+        return min(await self._measure_room(), max(await self.ask_for_room(self.list_own_peers()), default=sys.maxsize))
+
     async def _report_room(self, peer: PeerId, _: object) -> int:
         if not self._engine.mesh.is_own(peer):
             raise PeerError("belongs to another person")
-        return await self.measure_room()
+        return await self._measure_room()
 
-    async def measure_room(self) -> int:
+    async def _measure_room(self) -> int:
         """Return the bytes of packages that this device can store and lay out, beside the inputs of their job."""
         return await asyncio.to_thread(find_room, self._engine.blobs.folder, has_standby=True)
 

@@ -58,14 +58,11 @@ class PackageSurvey(msgspec.Struct, frozen=True):
     Attributes:
         view_arch: if set, the caller stays to serve views, so a device with views and this processor can wait for large
             packages; see `late_packages`.
-        bytes_max: if not 0, the job can do without them and sends at most this much. A device without room for that
-            asks for none.
     """
 
     python: str
     pins: list[PackagePin]
     view_arch: str = ""
-    bytes_max: int = 0
 
 
 class TrainingCaller(msgspec.Struct, frozen=True):

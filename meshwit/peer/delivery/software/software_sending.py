@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from meshwit.environments.package_files import PackageFiles, list_bytecode
-from meshwit.environments.package_order import Need, describe_left_out, describe_limit, find_limit
+from meshwit.environments.package_order import Need, describe_left_out, find_budget
 from meshwit.lazy import lazy_module
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.peer.delivery.named_programs import is_python
@@ -67,8 +67,7 @@ class SoftwareSending:
         self._survey = _sent_software.SoftwareSurvey(manifest, exported, engine.blobs, own_room)
         self._engine, self._folder, self._variables = engine, manifest.folder, variables
         self._programs, self._modules = terms.programs or [], terms.modules
-        self._room = min(limit := find_limit(variables), room, own_room)
-        self._why_too_large = describe_limit(limit) if self._room == limit else "a disk is too full"
+        self._room, self._why_too_large = find_budget(variables, min(room, own_room))
         self._queue = PackageQueue()
         self._environments: set[bytes] = set()
         self._pythons: set[bytes] = set()
