@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import json
 import subprocess
+import threading
 from collections import Counter
 
 import pytest
@@ -19,12 +20,20 @@ from tests.systems.mixed_mesh import OPTIONS, from_each_side, mixed_mesh, wait_f
 MUST_WAIT = ".hidden", "differs only in case", "for one file", "not a valid path"
 """Hidden files are not sent ahead, and Windows cannot hold every name of Linux."""
 ENDED = "completed", "failed", "cancelled"
+STALLED_S = 300
+"""A case takes seconds. This is below its own limit, at which the job would be cancelled and its state lost."""
 
 
 @pytest.fixture(scope="module")
 def pair():
     with mixed_mesh() as pair:
         yield pair
+
+
+def print_state(caller):
+    for command in ("peers", "jobs", "explain"):
+        done = caller.run(command)
+        print(f"--- meshwit {command}\n{done.stdout}{done.stderr}")
 
 
 @contextlib.contextmanager
@@ -38,7 +47,11 @@ def comparison_on(caller):
 
     def call(*request):
         print(json.dumps(request), file=process.stdin, flush=True)
-        answer = process.stdout.readline()
+        (stall := threading.Timer(STALLED_S, print_state, [caller])).start()
+        try:
+            answer = process.stdout.readline()
+        finally:
+            stall.cancel()
         assert answer, f"{request}: {errors.read_text(errors='replace')}{caller.read_log()}"
         return json.loads(answer)
 

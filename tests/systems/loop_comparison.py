@@ -5,6 +5,7 @@ It reads one request per line as JSON, with the name and arguments of a method o
 
 from __future__ import annotations
 
+import faulthandler
 import hashlib
 import json
 import logging
@@ -202,7 +203,9 @@ def main():
     comparison = Comparison()
     for line in sys.stdin:
         method, *arguments = json.loads(line)
+        faulthandler.dump_traceback_later(PATIENCE_S / 2)
         print(json.dumps(getattr(comparison, method)(*arguments)), flush=True)
+        faulthandler.cancel_dump_traceback_later()
 
 
 if __name__ == "__main__":
