@@ -38,6 +38,13 @@ def _read_folder_settings() -> tuple[str | None, ...]:
     return tuple(map(os.environ.get, ("MESHWIT_HOME", "MESHWIT_CACHE", "XDG_CACHE_HOME")))
 
 
+class OpenFile(NamedTuple):
+    """A file that a process has open. Its `mode` is as for `open`, and "w" where the system does not tell."""
+
+    path: str
+    mode: str = "w"
+
+
 class Power(NamedTuple):
     """The power supply of a device.
 
@@ -220,6 +227,10 @@ class OperatingSystem(ABC):
             return psutil.Process(pid).children(recursive=True)
         except psutil.Error:
             return []
+
+    def list_open_files(self, process: psutil.Process) -> list[OpenFile]:
+        """The regular files that a process has open. Raises psutil.Error."""
+        return [OpenFile(file.path, getattr(file, "mode", "w")) for file in process.open_files()]
 
     @abstractmethod
     def end_group(self, pid: int, *, force: bool) -> None:

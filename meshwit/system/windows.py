@@ -13,7 +13,7 @@ from pathlib import Path, PureWindowsPath
 from typing import TYPE_CHECKING, Any, BinaryIO, Final, TextIO
 
 from meshwit.lazy import lazy_module
-from meshwit.system.interface import OperatingSystem
+from meshwit.system.interface import OpenFile, OperatingSystem
 
 assert sys.platform == "win32" or not TYPE_CHECKING
 
@@ -30,11 +30,13 @@ if TYPE_CHECKING:
 
     from meshwit.system import windows_objects as _objects
     from meshwit.system.disks import name_order as _name_order
+    from meshwit.system.disks import windows_handles as _handles
 else:
     ctypes, mmap, msvcrt, socket = map(lazy_module, ("ctypes", "mmap", "msvcrt", "socket"))
     subprocess, winreg, psutil = map(lazy_module, ("subprocess", "winreg", "psutil"))
     glob, _objects = map(lazy_module, ("glob", "meshwit.system.windows_objects"))
     _name_order = lazy_module("meshwit.system.disks.name_order")
+    _handles = lazy_module("meshwit.system.disks.windows_handles")
 
 _LOCKED_BYTE: Final = 1 << 20
 """A locked byte cannot be read, so it is far past the content. All releases must lock the same one."""
@@ -144,6 +146,12 @@ class Windows(OperatingSystem):
 
     def is_held(self, path: Path, *, is_exclusive: bool = False) -> bool:
         return _objects.is_open(str(path), is_exclusive=is_exclusive)
+
+    def list_open_files(self, process: psutil.Process) -> list[OpenFile]:
+        try:
+            return list(map(OpenFile, _handles.list_paths(process.pid)))
+        except OSError as reason:
+            raise psutil.AccessDenied(process.pid, msg=str(reason)) from None
 
     def rename_exclusive(self, source: Path, target: Path) -> bool:
         source.rename(target)

@@ -11,6 +11,7 @@ from typing import Final
 import psutil
 
 from meshwit.programs.in_place.supervised_run import NESTING_VARIABLE
+from meshwit.system import SYSTEM
 from meshwit.workspace.commits.journal_file import UNFINISHED_PHASES, JournalFile
 from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import fold_name, locate
@@ -110,5 +111,5 @@ def _list_files_of_shell(folder: Path) -> list[str]:
                 processes += ancestor, *ancestor.children()
     for process in dict.fromkeys(processes):
         with contextlib.suppress(psutil.Error, OSError, RuntimeError):
-            files += (file.path for file in process.open_files() if getattr(file, "mode", "w") != "r")
+            files += (file.path for file in SYSTEM.list_open_files(process) if file.mode != "r")
     return files

@@ -200,5 +200,5 @@ def _files_being_written() -> set[str]:
     found: set[str] = set()
     for process in SYSTEM.descendants(os.getpid()):
         with contextlib.suppress(psutil.Error):
-            found.update(each.path for each in process.open_files() if getattr(each, "mode", "w") != "r")
+            found.update(each.path for each in SYSTEM.list_open_files(process) if each.mode != "r")
     return found

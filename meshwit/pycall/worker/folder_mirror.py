@@ -264,7 +264,7 @@ class FolderMirror:
         files = {str(self._workspace.locate(path)): path for path in self._databases}
         for generation in (0, 1, 2) if files else ():  # a dropped connection is part of a reference cycle
             gc.collect(generation)
-            if not (still_open := files.keys() & {file.path for file in _psutil.Process().open_files()}):
+            if not (still_open := files.keys() & {file.path for file in SYSTEM.list_open_files(_psutil.Process())}):
                 break
             if generation == 2:
                 raise ValueError(f"{display_path(files[min(still_open)])}, and keeps it open")
@@ -278,6 +278,6 @@ class FolderMirror:
     def _check_closed(self) -> None:
         """Raise if a file could still be written after the call."""
         inside, root = os.path.join(self._workspace.folder, ""), str(self._workspace.root)
-        for file in _psutil.Process().open_files() if self.may_hold_files else ():
-            if file.path.startswith((inside, root)) and getattr(file, "mode", "w") != "r":
+        for file in SYSTEM.list_open_files(_psutil.Process()) if self.may_hold_files else ():
+            if file.path.startswith((inside, root)) and file.mode != "r":
                 raise ValueError(f"{file.path.removeprefix(inside).removeprefix(root)}, and keeps it open")

@@ -126,5 +126,5 @@ def _list_unfinished() -> set[str]:
     found: set[str] = set()
     for process in SYSTEM.descendants(os.getppid()):
         with contextlib.suppress(psutil.Error):
-            found.update(file.path for file in process.open_files() if getattr(file, "mode", "w") in ("w", "r+"))
+            found.update(file.path for file in SYSTEM.list_open_files(process) if file.mode in ("w", "r+"))
     return found
