@@ -19,6 +19,8 @@ PATIENCE_S = 600
 """Only a shell that hangs should take this long, even on a busy machine."""
 PROMPT = re.compile(r"<exit code (\d+)>")
 ESCAPE_SEQUENCE = re.compile(r"\x1b(?:\[[0-9;?]*[A-Za-z]|[=>])")
+ERASED_LINE = re.compile(r"^.*\r {2,}\r", re.MULTILINE)
+"""A progress bar is overwritten with spaces. Whether it appears at all depends on the speed of the machine."""
 
 # PowerShell's own prompt asks the terminal for the cursor's position, and takes a late answer for typed text.
 # This loop gives each line to the same parser.
@@ -133,8 +135,8 @@ class Terminal:
     @property
     def output(self) -> str:
         """What has appeared since the last line was pasted, without the line itself."""
-        text = ESCAPE_SEQUENCE.sub("", self._screen.decode(errors="replace")).replace("\r", "")
-        return text.removeprefix(f"{self._line}\n")
+        text = ESCAPE_SEQUENCE.sub("", self._screen.decode(errors="replace"))
+        return ERASED_LINE.sub("", text).replace("\r", "").removeprefix(f"{self._line}\n")
 
     def _copy_screen(self, descriptor: int) -> None:
         with contextlib.suppress(OSError):  # Linux reports a closed terminal as an error

@@ -150,3 +150,8 @@ def test_lines_suit_windows_powershell(lines):
     for line in lines:
         if line.suits_powershell:
             assert [word for word in shlex.split(line.text) if word in ("&&", "||") or '"' in word] == [], line
+
+
+def test_a_terminal_shows_no_erased_progress_bar(tmp_path):
+    with Terminal("bash", tmp_path, {"PATH": os.environ["PATH"]}) as terminal:
+        assert terminal.run(r"printf 'first\n\r1 of 2\r2 of 2\r      \rdone\n'") == (0, "first\ndone\n")
