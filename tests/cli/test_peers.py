@@ -438,31 +438,30 @@ def test_ownership_prompt_on_terminal(ask, peer, tmp_path, answer, asked):
     assert peer.asked == asked
 
 
+def run_in_terminal(words, typed=b""):
+    """Return all that a command shows. A terminal hands it over in pieces, also after the command has ended."""
+    ours, theirs = os.openpty()
+    os.write(ours, typed)
+    command, shown = [sys.executable, "-m", "meshwit", *words], b""
+    subprocess.run(command, env=environment(), stdin=theirs, stdout=theirs, stderr=theirs, timeout=60, check=True)
+    os.write(theirs, end := b"<the end>")
+    while not shown.endswith(end):
+        shown += os.read(ours, 65536)
+    os.close(ours)
+    os.close(theirs)
+    return shown
+
+
 @pytest.mark.skipif(sys.platform == "win32", reason="there is no pty")
 @pytest.mark.parametrize("words", [["invite"], ["approve", "attic"]], ids=lambda words: words[0])
 @pytest.mark.parametrize("answer", [b"y\n", b"\n"])
 def test_member_is_asked_about_joiner_ownership(ask, peer, tmp_path, words, answer):
-    import pty  # noqa: PLC0415  there is none on Windows
-
-    ours, theirs = pty.openpty()
-    command = [sys.executable, "-m", "meshwit", *words, "--home", str(tmp_path / "home")]
-    os.write(ours, answer)
-    subprocess.run(command, env=environment(), stdin=theirs, stdout=theirs, stderr=theirs, timeout=60, check=True)
-    assert b" yours? Each can then run any code" in os.read(ours, 65536)
-    os.close(ours)
-    os.close(theirs)
+    assert b" yours? Each can then run any code" in run_in_terminal([*words, "--home", str(tmp_path / "home")], answer)
     assert [each.endswith(" mine") for each in peer.asked] == [answer == b"y\n"]
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="there is no pty")
 def test_remote_approval_skips_ownership_prompt(ask, peer, tmp_path):
-    import pty  # noqa: PLC0415  there is none on Windows
-
     peer.pending = [PendingView(id="a" * 32, name="attic", words="otter violin", elsewhere=True)]
-    ours, theirs = pty.openpty()
-    command = [sys.executable, "-m", "meshwit", "approve", "attic", "--home", str(tmp_path / "home")]
-    subprocess.run(command, env=environment(), stdin=theirs, stdout=theirs, stderr=theirs, timeout=60, check=True)
-    shown = os.read(ours, 65536)
-    os.close(ours)
-    os.close(theirs)
+    shown = run_in_terminal(["approve", "attic", "--home", str(tmp_path / "home")])
     assert b"yours?" not in shown and b"if it is yours: meshwit mine attic" in shown
