@@ -1,13 +1,17 @@
 """Listing the files that a process has open, while it also waits on a pipe as a worker process does."""
 
+import ctypes
 import os
 import subprocess
 import sys
 import threading
 
 import psutil
+import pytest
 
 from meshwit.system import SYSTEM
+from meshwit.system.disks.windows_handles import spell_path
+from tests.selection import NOT_APPLICABLE
 
 HOLDER = """
 import os, sys
@@ -45,3 +49,11 @@ def test_files_of_another_process_are_listed_until_it_ends(tmp_path):
         assert list_below(folder, process) == set()  # Windows knows a process while anything refers to it
     except psutil.Error:
         assert not process.is_running()
+
+
+@pytest.mark.skipif(sys.platform != "win32", reason=NOT_APPLICABLE + "needs Windows")
+def test_windows_names_of_handles_become_usual_paths():
+    assert ctypes.windll.kernel32.QueryDosDeviceW("C:", device := ctypes.create_unicode_buffer(260), 260)
+    assert spell_path(rf"{device.value}\a b\c") == spell_path(r"\\?\C:\a b\c") == r"C:\a b\c"
+    assert spell_path(r"\\?\UNC\nas\share\c") == r"\\nas\share\c"
+    assert spell_path(rf"{device.value}999\c") == spell_path("") == ""

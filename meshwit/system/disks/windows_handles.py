@@ -13,7 +13,10 @@ import struct
 import sys
 import threading
 from ctypes import byref, c_uint32, c_void_p
+from string import ascii_uppercase
 from typing import TYPE_CHECKING, Final
+
+from meshwit.lazy import lazy_object
 
 assert sys.platform == "win32" or not TYPE_CHECKING
 
@@ -22,32 +25,31 @@ NAME_WAIT_S: Final = 0.5
 _EXTENDED_HANDLE_INFORMATION, _LENGTH_MISMATCH = 64, 0xC0000004
 _TABLE_BYTES_MAX: Final = 1 << 29
 _HEAD, _ROW = struct.Struct("NN"), struct.Struct("PNN16x")
-_DUPLICATE_HANDLES, _SAME_ACCESS, _ON_DISK, _NAME_AS_OPENED = 0x40, 2, 1, 8
+_DUPLICATE_HANDLES, _SAME_ACCESS, _ON_DISK = 0x40, 2, 1
+_NAME_AS_OPENED, _WITH_DEVICE = 8, 2
 _PATH_CHARS_MAX: Final = 32_768
 _THIS_PROCESS: Final = c_void_p(-1)
-
-# These are looked up now, because the watch over a call takes a lookup in another thread for the call's own.
-_kernel, _query_system = ctypes.WinDLL("kernel32"), ctypes.WinDLL("ntdll").NtQuerySystemInformation
-_open_process, _close, _get_path = _kernel.OpenProcess, _kernel.CloseHandle, _kernel.GetFinalPathNameByHandleW
-_open_process.restype, _query_system.restype = c_void_p, c_uint32
+_kernel, _nt = lazy_object(lambda: ctypes.WinDLL("kernel32")), lazy_object(lambda: ctypes.WinDLL("ntdll"))
 
 
 def list_paths(pid: int) -> list[str]:
     """Return the regular files that a process has open. Raises OSError if it has ended or cannot be examined."""
-    if not (process := c_void_p(_open_process(_DUPLICATE_HANDLES, False, pid))):
+    _kernel.OpenProcess.restype = c_void_p
+    if not (process := c_void_p(_kernel.OpenProcess(_DUPLICATE_HANDLES, False, pid))):
         raise OSError(f"the process {pid} cannot be examined")
     try:
         paths = {_find_path(process, handle) for handle in _list_handles(pid)}
     finally:
-        _close(process)
+        _kernel.CloseHandle(process)
     return [path for path in paths if path and os.path.isfile(path)]
 
 
 def _list_handles(pid: int) -> list[int]:
+    _nt.NtQuerySystemInformation.restype = c_uint32
     size = 1 << 20
     while size <= _TABLE_BYTES_MAX:
         table, needed = ctypes.create_string_buffer(size), c_uint32()
-        status = _query_system(_EXTENDED_HANDLE_INFORMATION, table, size, byref(needed))
+        status = _nt.NtQuerySystemInformation(_EXTENDED_HANDLE_INFORMATION, table, size, byref(needed))
         if status == 0:
             rows = memoryview(table)[_HEAD.size : _HEAD.size + _HEAD.unpack_from(table)[0] * _ROW.size]
             return [handle for _, owner, handle in _ROW.iter_unpack(rows) if owner == pid]
@@ -60,18 +62,32 @@ def _list_handles(pid: int) -> list[int]:
 def _find_path(process: c_void_p, handle: int) -> str:
     """Return the path of a handle of that process; empty if it is not on a disk, or does not answer in time."""
     own, found = c_void_p(), list[str]()
+    # The watch over a call would take a lookup in the other thread for the call's own use of a library.
+    get_path, close = _kernel.GetFinalPathNameByHandleW, _kernel.CloseHandle
     if not _kernel.DuplicateHandle(process, c_void_p(handle), _THIS_PROCESS, byref(own), 0, False, _SAME_ACCESS):
         return ""
     if _kernel.GetFileType(own) != _ON_DISK:
-        _close(own)
+        close(own)
         return ""
 
     def ask() -> None:
         name = ctypes.create_unicode_buffer(_PATH_CHARS_MAX)
-        _get_path(own, name, _PATH_CHARS_MAX, _NAME_AS_OPENED)
-        _close(own)
+        if not get_path(own, name, _PATH_CHARS_MAX, _NAME_AS_OPENED):  # some RAM disks do not register their letter
+            get_path(own, name, _PATH_CHARS_MAX, _NAME_AS_OPENED | _WITH_DEVICE)
+        close(own)
         found.append(name.value)
 
     (asking := threading.Thread(target=ask, name="meshwit-handle", daemon=True)).start()
     asking.join(NAME_WAIT_S)
-    return found[0].replace("\\\\?\\UNC\\", "\\\\", 1).removeprefix("\\\\?\\") if found else ""
+    return spell_path(found[0]) if found else ""
+
+
+def spell_path(name: str) -> str:
+    """Return the usual form of a path that Windows gives for a handle; empty if its device has no letter."""
+    if name.startswith("\\\\?\\"):
+        return name.replace("\\\\?\\UNC\\", "\\\\", 1).removeprefix("\\\\?\\")
+    device = ctypes.create_unicode_buffer(_PATH_CHARS_MAX)
+    for drive in (f"{letter}:" for letter in ascii_uppercase):
+        if _kernel.QueryDosDeviceW(drive, device, _PATH_CHARS_MAX) and name.startswith(f"{device.value}\\"):
+            return drive + name.removeprefix(device.value)
+    return ""
