@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import json
+import platform
 import subprocess
 import sys
 
+import msgspec
 import pytest
 
+from meshwit.environments.descriptions import PackagePin
+from meshwit.peer.delivery.stored_callers import PackageSurvey
 from tests.environments.packages import install_from_folder
 from tests.file_view.user_hosts import desk_of
 from tests.jobs import test_life_cycle as events
@@ -278,11 +282,27 @@ def test_a_detached_map_without_a_view_takes_along_packages_that_it_has_not_impo
     assert json.loads(fetched.stdout)["values"] == [0, 1, 2, 3, 400, 500]
 
 
-def test_a_standby_with_a_small_disk_gets_the_wheels_that_fit_and_the_others_are_named():
-    def shrink_disk(desk):
-        (blobs := desk.devices[1].cache / "blobs").mkdir()
-        desk.configure(desk.devices[1], disks={str(blobs): "60M"})
+def shrink_last_disk(desk):
+    """That device also has no view, so it needs wheels."""
+    (blobs := desk.devices[-1].cache / "blobs").mkdir()
+    desk.configure(desk.devices[-1], disks={str(blobs): "60M"}, has_fuse=False)
 
-    with desk_of(2, *OPTIONS, prepare=shrink_disk) as desk:
-        _, messages = run_late_import(desk, LaptopMesh(desk.devices, desk.shell), 30 * 10**6)
+
+def test_only_devices_that_lack_packages_decide_how_many_fit():
+    with desk_of(3, *OPTIONS, prepare=shrink_last_disk) as desk:
+        (mesh := LaptopMesh(desk.devices, desk.shell)).switch_on()
+        with mesh.client(mesh.laptop) as client:
+            pin, arch = PackagePin("atlas", "1.0", ("py3-none-any",), 30 * 10**6), client.mesh().me.capabilities["arch"]
+
+            def find_room(view_arch):
+                survey = PackageSurvey(platform.python_version(), [pin], view_arch)
+                return client.call("package-room", int, msgspec.to_builtins(survey))
+
+            assert find_room(arch) < 15 * 10**6 < 60 * 10**6 < find_room("")
+
+
+@pytest.mark.parametrize("atlas_mb", [30, 17], ids=["half of the disk", "too large to lay out"])
+def test_a_standby_with_a_small_disk_gets_the_wheels_that_fit_and_the_others_are_named(atlas_mb):
+    with desk_of(2, *OPTIONS, prepare=shrink_last_disk) as desk:
+        _, messages = run_late_import(desk, LaptopMesh(desk.devices, desk.shell), atlas_mb * 10**6)
     assert "not sent (atlas: a disk is too full" in messages

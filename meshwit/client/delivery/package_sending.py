@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Collection
 from functools import partial
+from typing import Any
 
 import msgspec
 
@@ -46,7 +47,7 @@ class WheelSending:
         needs = rank_packages(self._inventory, self._modules, self._python.declared.requirements)
         packages = (self._inventory.packages[name] for name, need in needs.items() if need is not Need.USED)
         pins = [each.pin for each in packages if each.pin.tags and not each.is_editable and each.name != "meshwit"]
-        budget, left_out = find_budget(os.environ, self._ask_for_room()), []
+        budget, left_out = find_budget(os.environ, self._ask_for_room(pins, view_arch)), []
         room = budget.size - sum(size for _, size in self._used.values())
         for pin in sorted(self._list_lacking(pins, view_arch), key=lambda pin: (needs[pin.name], pin.size)):
             if pin.size <= room:
@@ -65,15 +66,17 @@ class WheelSending:
         changed = {"inputs": inputs, "package_blobs": list(self._others.values()), "left_out": self._left_out}
         return msgspec.structs.replace(terms, **changed), metadata.hash
 
-    def _ask_for_room(self) -> int:
+    def _ask_for_room(self, pins: list[PackagePin], view_arch: str) -> int:
         """A peer that was started before meshwit was updated cannot tell."""
         can_tell = TAKES_PACKAGES in self._peer.mesh().me.capabilities
-        return self._peer.call("package-room", int) if can_tell else sys.maxsize
+        return self._peer.call("package-room", int, self._make_survey(pins, view_arch)) if can_tell else sys.maxsize
 
     def _list_lacking(self, pins: list[PackagePin], view_arch: str) -> list[PackagePin]:
-        survey = msgspec.to_builtins(PackageSurvey(self._python.version, pins, view_arch))
-        lacking = self._peer.call("lacking-packages", list[str], survey) if pins else []
+        lacking = self._peer.call("lacking-packages", list[str], self._make_survey(pins, view_arch)) if pins else []
         return [pin for pin in pins if pin.name in lacking]
+
+    def _make_survey(self, pins: list[PackagePin], view_arch: str) -> Any:
+        return msgspec.to_builtins(PackageSurvey(self._python.version, pins, view_arch))
 
     def _store_wheel(self, pin: PackagePin) -> tuple[str, int]:
         wheel = self._store.put_written(partial(write_wheel, self._inventory.packages[pin.name]))

@@ -58,21 +58,31 @@ class PythonJobs:
         deliveries.find_map_obstacle = self._find_obstacle
         deliveries.folders.on_open.append(self._restore_caller)
         self.routes = [
-            post_route("lacking-packages", PackageSurvey, PythonJobs.survey_packages, self.survey_packages, MANAGING)
+            post_route("lacking-packages", PackageSurvey, PythonJobs.survey_packages, self.survey_packages, MANAGING),
+            post_route("package-room", PackageSurvey, PythonJobs.find_package_room, self.find_package_room),
         ]
         engine.replicated.on_lead += self._restore_caller, self._restore_results
         engine.services.calls.serve("lacking-packages", PackageSurvey, self._list_lacking)
 
     async def survey_packages(self, survey: PackageSurvey) -> list[str]:
         """The names of the packages that any of the owner's connected devices lacks."""
-        engine, lacking = self._engine, set[str]()
+        lacking = set[str]().union(*(await self._ask_own_peers(survey)).values())
+        return [pin.name for pin in survey.pins if pin.name in lacking]
+
+    async def find_package_room(self, survey: PackageSurvey) -> int:
+        """The bytes of these packages that fit on this device, and on one of the devices that lack any of them."""
+        answers = await self._ask_own_peers(survey)
+        return await self._deliveries.sending.find_package_room(peer for peer, names in answers.items() if names)
+
+    async def _ask_own_peers(self, survey: PackageSurvey) -> dict[PeerId, list[str]]:
+        lacking: dict[PeerId, list[str]] = {}
 
         async def ask(peer: PeerId) -> None:
             with contextlib.suppress(PeerError):
-                lacking.update(await engine.services.calls.call(peer, "lacking-packages", survey, list[str]))
+                lacking[peer] = await self._engine.services.calls.call(peer, "lacking-packages", survey, list[str])
 
         await asyncio.gather(*map(ask, self._deliveries.sending.list_own_peers()))
-        return [pin.name for pin in survey.pins if pin.name in lacking]
+        return lacking
 
     async def _list_lacking(self, peer: PeerId, survey: PackageSurvey) -> list[str]:
         if not self._engine.mesh.is_own(peer):

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from starlette.routing import BaseRoute
 
-from meshwit.peer.control.json_routes import get_route, job_get_route, job_route, post_route
+from meshwit.peer.control.json_routes import job_get_route, job_route, post_route
 from meshwit.peer.delivery.delivery_service import DeliveryService
 from meshwit.peer.delivery.messages import DeliveryReceipt, RecordQuery
-from meshwit.peer.delivery.sending_ahead import InputSending
 from meshwit.peer.jobs.queue.scheduled_jobs import ScheduledJobs
 
 
@@ -18,5 +17,4 @@ def delivery_routes(deliveries: DeliveryService, scheduled: ScheduledJobs) -> li
         job_get_route("delivery", DeliveryService.describe, deliveries.describe),
         job_route("delivered", DeliveryReceipt, DeliveryService.confirm, deliveries.confirm),
         post_route("records", RecordQuery, DeliveryService.read, deliveries.read),
-        get_route("package-room", InputSending.find_package_room, deliveries.sending.find_package_room),
     ]

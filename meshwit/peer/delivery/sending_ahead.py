@@ -30,7 +30,7 @@ from meshwit.peer.replication.takeover_handler import CannotLeadError
 from meshwit.requirements.expressions import parse_requirement
 from meshwit.system import SYSTEM
 from meshwit.system.home import find_homes
-from meshwit.workspace.ahead.manifest import find_room
+from meshwit.workspace.ahead.manifest import NAMED_BYTES_MAX
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.file_view.availability import FILE_VIEW
 
@@ -41,6 +41,8 @@ _OFFER_S: Final = 86_400.0
 _GIVE_WAY_S: Final = 0.05
 _ADMISSION_WAIT_S: Final = 1.0
 """How long each blob of a new job's packages gives way. If higher, a busy device may never store that job."""
+_PACKAGE_SHARE: Final = 0.2
+"""The share of the free space that packages may take. `_check_room` accepts only a quarter of a small disk."""
 _ANSWERS_MAX: Final = 256
 """Answers about programs that are remembered; a forgotten one costs a request."""
 
@@ -190,9 +192,9 @@ class InputSending:
                 rooms[peer] = await self._engine.services.calls.call(peer, "package-room", None, int, 2.0)
         return list(rooms.values())
 
-    async def find_package_room(self) -> int:
-        """The bytes of packages that this device and at least one other device of its owner have room for."""
-        return min(await self._measure_room(), max(await self.ask_for_room(self.list_own_peers()), default=sys.maxsize))
+    async def find_package_room(self, peers: Iterable[PeerId]) -> int:
+        """Return the bytes of packages that this device and at least one of these peers have room for."""
+        return min(await self._measure_room(), max(await self.ask_for_room(peers), default=sys.maxsize))
 
     async def _report_room(self, peer: PeerId, _: object) -> int:
         if not self._engine.mesh.is_own(peer):
@@ -201,7 +203,8 @@ class InputSending:
 
     async def _measure_room(self) -> int:
         """Return the bytes of packages that this device can store and lay out, beside the inputs of their job."""
-        return await asyncio.to_thread(find_room, self._engine.blobs.folder, has_standby=True)
+        usage = await asyncio.to_thread(shutil.disk_usage, self._engine.blobs.folder)
+        return min(int(usage.free * _PACKAGE_SHARE), NAMED_BYTES_MAX)
 
     async def offer_to_standbys(self, job: str, blobs: list[BlobRef]) -> str:
         """Send blobs slowly that the job is about to refer to. Returns the error if every standby refuses them.
