@@ -13,10 +13,9 @@ import struct
 import sys
 import threading
 from ctypes import byref, c_uint32, c_void_p
+from functools import cache
 from string import ascii_uppercase
 from typing import TYPE_CHECKING, Final
-
-from meshwit.lazy import lazy_object
 
 assert sys.platform == "win32" or not TYPE_CHECKING
 
@@ -29,27 +28,32 @@ _DUPLICATE_HANDLES, _SAME_ACCESS, _ON_DISK = 0x40, 2, 1
 _NAME_AS_OPENED, _WITH_DEVICE = 8, 2
 _PATH_CHARS_MAX: Final = 32_768
 _THIS_PROCESS: Final = c_void_p(-1)
-_kernel, _nt = lazy_object(lambda: ctypes.WinDLL("kernel32")), lazy_object(lambda: ctypes.WinDLL("ntdll"))
+
+
+@cache
+def _load_kernel() -> ctypes.WinDLL:
+    kernel = ctypes.WinDLL("kernel32")
+    kernel.OpenProcess.restype = c_void_p
+    return kernel
 
 
 def list_paths(pid: int) -> list[str]:
     """Return the regular files that a process has open. Raises OSError if it has ended or cannot be examined."""
-    _kernel.OpenProcess.restype = c_void_p
-    if not (process := c_void_p(_kernel.OpenProcess(_DUPLICATE_HANDLES, False, pid))):
+    kernel = _load_kernel()
+    if not (process := c_void_p(kernel.OpenProcess(_DUPLICATE_HANDLES, False, pid))):
         raise OSError(f"the process {pid} cannot be examined")
     try:
         paths = {_find_path(process, handle) for handle in _list_handles(pid)}
     finally:
-        _kernel.CloseHandle(process)
+        kernel.CloseHandle(process)
     return [path for path in paths if path and os.path.isfile(path)]
 
 
 def _list_handles(pid: int) -> list[int]:
-    _nt.NtQuerySystemInformation.restype = c_uint32
-    size = 1 << 20
+    query, size = ctypes.windll.ntdll.NtQuerySystemInformation, 1 << 20
     while size <= _TABLE_BYTES_MAX:
         table, needed = ctypes.create_string_buffer(size), c_uint32()
-        status = _nt.NtQuerySystemInformation(_EXTENDED_HANDLE_INFORMATION, table, size, byref(needed))
+        status = c_uint32(query(_EXTENDED_HANDLE_INFORMATION, table, size, byref(needed))).value
         if status == 0:
             rows = memoryview(table)[_HEAD.size : _HEAD.size + _HEAD.unpack_from(table)[0] * _ROW.size]
             return [handle for _, owner, handle in _ROW.iter_unpack(rows) if owner == pid]
@@ -61,12 +65,12 @@ def _list_handles(pid: int) -> list[int]:
 
 def _find_path(process: c_void_p, handle: int) -> str:
     """Return the path of a handle of that process; empty if it is not on a disk, or does not answer in time."""
-    own, found = c_void_p(), list[str]()
+    kernel, own, found = _load_kernel(), c_void_p(), list[str]()
     # The watch over a call would take a lookup in the other thread for the call's own use of a library.
-    get_path, close = _kernel.GetFinalPathNameByHandleW, _kernel.CloseHandle
-    if not _kernel.DuplicateHandle(process, c_void_p(handle), _THIS_PROCESS, byref(own), 0, False, _SAME_ACCESS):
+    get_path, close = kernel.GetFinalPathNameByHandleW, kernel.CloseHandle
+    if not kernel.DuplicateHandle(process, c_void_p(handle), _THIS_PROCESS, byref(own), 0, False, _SAME_ACCESS):
         return ""
-    if _kernel.GetFileType(own) != _ON_DISK:
+    if kernel.GetFileType(own) != _ON_DISK:
         close(own)
         return ""
 
@@ -88,6 +92,6 @@ def spell_path(name: str) -> str:
         return name.replace("\\\\?\\UNC\\", "\\\\", 1).removeprefix("\\\\?\\")
     device = ctypes.create_unicode_buffer(_PATH_CHARS_MAX)
     for drive in (f"{letter}:" for letter in ascii_uppercase):
-        if _kernel.QueryDosDeviceW(drive, device, _PATH_CHARS_MAX) and name.startswith(f"{device.value}\\"):
+        if _load_kernel().QueryDosDeviceW(drive, device, _PATH_CHARS_MAX) and name.startswith(f"{device.value}\\"):
             return drive + name.removeprefix(device.value)
     return ""
