@@ -377,6 +377,8 @@ class PoolCore:
         elif running is not None:
             self._deaths.running(slot, running, death, now, effects)
         self._dispatch.dispatch(now, effects)
+        if slot.state is SlotState.EMPTY:
+            self._dispatch.steal(slot, effects)
         return effects
 
     def overdue_starts(self, now: float) -> list[int]:

@@ -1,7 +1,7 @@
 """Assign waiting runs to worker processes, and decide when to start more. Core.
 
 Idle workers that have the step's setup come first. When all are busy, each prefetches a second run, which an idle
-worker may steal.
+worker or an empty slot may steal.
 
 A Python caller's step has a **tenant**: a snapshot of its folder, environment and modules. A tenant's first run
 claims a worker process, which then runs nothing else. The process exits when another run needs its slot, or after
@@ -113,10 +113,10 @@ class PoolDispatch:
             effects.append(SendRecall(slot.index, run.serial))
 
     def steal(self, thief: Slot, effects: list[Effect]) -> None:
-        """Recall one prefetched run, for a worker that has nothing to do."""
+        """Recall one prefetched run, for a slot that is empty or whose worker has nothing to do."""
         for slot in self._slots:
-            if slot.queued is not None and slot.queued.recalling is Recalling.NO and self._fits(thief, slot.queued):
-                self.recall(slot, slot.queued, effects)
+            if (run := slot.queued) is not None and run.recalling is Recalling.NO and self._may_serve(thief, run):
+                self.recall(slot, run, effects)
                 return
 
     def _make_room(self, unserved: list[RunRecord], at_once: bool, now: float, effects: list[Effect]) -> None:

@@ -410,6 +410,25 @@ def test_idle_slot_takes_the_prefetched_run_of_another():
     assert pool.results(0, 3, 0, 0, True) == []
 
 
+@pytest.mark.parametrize("cause", ["idle for long", "cancelled"])
+def test_a_slot_whose_process_has_ended_takes_the_prefetched_run_of_another(cause):
+    pool = Dialogue(2, steps=(1, 2))
+    pool.submit(0, 1)
+    pool.submit(1, 1, step=2)
+    pool.ready(0)
+    pool.ready(1)
+    if cause == "cancelled":
+        assert pool.cancel(2) == [Kill(1)]
+    else:
+        pool.results(1, 2, 0, 1, True)
+        pool.now = pool.core.next_deadline()
+        assert pool.tick() == [StopWorker(1)]
+    assert pool.submit(2, 1) == [SendRun(0, 3, 2, 1, range(1))]
+    assert pool.exited(1, "ended") == [SendRecall(0, 3)]
+    assert pool.recalled(0, 3, 0) == [Spawn(1)]
+    assert pool.ready(1) == [SendPrepare(1, 1), SendRun(1, 4, 2, 1, range(1))]
+
+
 def test_cancel_kills_running_and_recalls_prefetched():
     pool = Dialogue(2, steps=(1, 2))
     pool.submit(1, 3, step=1)
