@@ -1,7 +1,5 @@
 """All comparisons with other tools, with a table of their targets: `python -m benchmarks`."""
 
-from __future__ import annotations
-
 from benchmarks.arrays import doubled_arrays
 from benchmarks.call_latency import call_latency
 from benchmarks.noop_tasks import noop_tasks

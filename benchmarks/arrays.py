@@ -5,8 +5,6 @@ meshwit is measured from the parameter of a script to a variable of its outcome.
 in, the same out). One element of every page of every result is read.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable
 from contextlib import ExitStack

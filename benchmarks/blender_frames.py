@@ -4,8 +4,6 @@ The scene is Blender's new file, set to Cycles on the processor. The peer is up 
 Blender count from the command on, with their starts. The least of all rounds counts, as others may use the machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

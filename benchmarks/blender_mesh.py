@@ -7,8 +7,6 @@
 - Memory of a device after many frames against that after a few: of its peer, worker processes and Blender.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import json

@@ -4,8 +4,6 @@ The board is a real peer. Its posters are simulated: their offers are verified a
 One network has 9,000 of them. A search uses TLS on loopback, and its time includes verifying the results.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import tempfile

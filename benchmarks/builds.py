@@ -4,8 +4,6 @@ The project is generated. On each of three hosts, a wrapper stretches gcc's comp
 distcc, gcc, make and sshd. A round of `make` or `cc` takes over a minute, and so does their warm-up.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

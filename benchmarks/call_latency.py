@@ -4,8 +4,6 @@ meshwit is measured twice: from statement to statement in a loop of a running sc
 with a single call to its outcome. The others run `submit(...).result()`.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ On Linux as root. Each cluster has two slots on another host. Peers occupy these
 the other. Each side's first map is not counted.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import tempfile

@@ -3,8 +3,6 @@
 One device runs the same job with this code, with release 0.1.2, which did not sync new contents, and with GNU parallel.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import itertools

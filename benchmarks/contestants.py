@@ -4,8 +4,6 @@ They have their default settings: joblib with loky and automatic batches inside 
 batch size that it found; dask.distributed with one thread per process; the standard library's executor.
 """
 
-from __future__ import annotations
-
 import concurrent.futures
 import contextlib
 import importlib

@@ -1,7 +1,5 @@
 """What it costs that `each` outlives its submitter: `python -m benchmarks.detached [NAME]`, on Linux as root."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import sys

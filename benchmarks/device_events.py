@@ -6,8 +6,6 @@ could, and how much longer the job took than the devices that were there needed 
 told its owner on its own screen, and what `meshwit doctor` found there.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

@@ -6,8 +6,6 @@ that of the middle third: a leak raises it, and idle processes that come and go 
 and fills caches. Disk usage is compared with the default limits, which an hour does not reach.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The mixed jobs of `benchmarks.endurance`. Each runs in the current folder, and raises if its result is wrong."""
 
-from __future__ import annotations
-
 import os
 import random
 import time

@@ -4,8 +4,6 @@ Needs Linux, root and a package index, which the two hosts cannot reach. `MESHWI
 for the second host's peer. Every round starts without caches, on both hosts and for uv.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -3,8 +3,6 @@
 Each device has one slot, and the second has only meshwit. A job grows until it takes `JOB_S`, with default settings.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 import time

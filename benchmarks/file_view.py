@@ -3,8 +3,6 @@
 Peers and commands run as ordinary users, and the second host has no programs. Needs ffmpeg, parallel and vde2.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import shutil

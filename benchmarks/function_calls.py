@@ -4,8 +4,6 @@ The calls go to a worker process of the program, through the running peer of the
 which is a network namespace. The other tools run on the first device.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

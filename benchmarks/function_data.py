@@ -4,8 +4,6 @@ All contestants have warm worker processes, one for each core. Memory is the mos
 they had before, with shared pages counted once; it needs Linux.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import time

@@ -4,8 +4,6 @@ Each device has a small disk of its own for its home, its cache and its temporar
 computing, so devices that share a machine do not slow each other down.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

@@ -5,8 +5,6 @@ Multicast is blocked, as in most clusters: otherwise this machine would process 
 The peers use file views, unless `MESHWIT_FILE_VIEW` is `off`.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

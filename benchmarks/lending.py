@@ -3,8 +3,6 @@
 A lender and a borrower run in this process, linked over loopback. A task has ended when its process is gone.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -4,8 +4,6 @@ Whole runs of `meshwit run --here` are measured, at a tenth and at full size: th
 the memory of the command. Both may grow as the work does, and no faster. The fastest of all rounds counts.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -3,8 +3,6 @@
 `python -m benchmarks.long_script 10000 > long.wit` writes one.
 """
 
-from __future__ import annotations
-
 import itertools
 import sys
 

@@ -5,8 +5,6 @@ from the start of a job until its client has the results. Rounds alternate betwe
 beginnings. Memory is that of the leading peer and its script processes, without workers.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import http.client

@@ -1,7 +1,5 @@
 """Peers for benchmarks on this device: `meshwit up` in a temporary home, on loopback only, with a controller."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -6,8 +6,6 @@ too, and peers that start together wait for them; so the processor time of one s
 fresh, but those that start together have stored benchmark scores.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

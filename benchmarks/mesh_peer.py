@@ -5,8 +5,6 @@ modules as `meshwit up`. It reads commands from stdin: `expel NAME`, and `refuse
 is expelled here and not linked any more. It stops when stdin ends, and so with the benchmark in any case.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

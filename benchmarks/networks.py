@@ -3,8 +3,6 @@
 Needs nftables, conntrack, vde-switch and vde-wirefilter. All measurements together take about 15 minutes.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import os

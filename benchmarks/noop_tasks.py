@@ -5,8 +5,6 @@ interpreter, the leader and the journal of results. dask.distributed gets fewer 
 for each.
 """
 
-from __future__ import annotations
-
 import argparse
 from contextlib import ExitStack
 from typing import Any

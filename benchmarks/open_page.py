@@ -6,8 +6,6 @@ Each round runs one job twice, once watched by a page, and compares the processo
 updates are played to the page alone, as of 10,000 tasks a second. Needs Chromium, and starts a peer of its own.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

@@ -1,7 +1,5 @@
 """Command lines of benchmarks: lists of names, and a clean end on signals."""
 
-from __future__ import annotations
-
 import argparse
 import signal
 from collections.abc import Sequence

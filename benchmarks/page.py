@@ -4,8 +4,6 @@ Measured from the outside: from the link to the list of jobs, from a click to th
 timeline. Frames of over 50 ms count while the job runs. Needs Chromium, and starts a peer of its own for as long.
 """
 
-from __future__ import annotations
-
 import argparse
 import gzip
 import os

@@ -4,8 +4,6 @@
 program sleeps as long as their speed requires. Needs parallel, sshd, rsync and ffmpeg.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -4,8 +4,6 @@ The same script runs on two hosts with and without protection. A second root fol
 standby and everything else as they are.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

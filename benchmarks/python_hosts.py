@@ -4,8 +4,6 @@ Counts the bytes that a function over image files receives, and times `meshwit t
 on both hosts, if torch is installed.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -4,8 +4,6 @@ Whole commands are timed, and their results compared. meshwit adds a fixed start
 a costly one.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import subprocess

@@ -4,8 +4,6 @@ Each contestant is a function that does its work once. The first round does not 
 order, and medians are compared. A benchmark returns verdicts: targets with the measured values.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

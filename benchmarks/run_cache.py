@@ -3,8 +3,6 @@
 Two hosts have one slot each, and no shared disk. The first job runs once, and the later one in every round.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

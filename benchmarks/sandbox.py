@@ -3,8 +3,6 @@
 One device calls functions on three others: one for each Linux tier, and one with `--allow-pickle`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

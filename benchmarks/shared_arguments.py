@@ -4,8 +4,6 @@ The same jobs run with release 0.1.3, whose calls share their arguments. Each ti
 `meshwit run --here` with default settings. Activities read either all of the shared value, or one part of it.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -4,8 +4,6 @@ Each has a real peer with two slots, on loopback. Tasks sleep and log their own 
 from meshwit's accounting. Exits with 1 if a target is missed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -5,8 +5,6 @@ scripts that do the same with other tools. Then the memory of an idle peer, the 
 and the time to compile a script of 10,000 lines and to prepare it to run. Bytecode is cached, as after an installation.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib.util
 import os

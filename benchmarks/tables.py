@@ -3,8 +3,6 @@
 Whole commands read a CSV file of six columns, sum one by city, and write a workbook. The workbooks are compared.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import random

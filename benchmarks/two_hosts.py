@@ -4,8 +4,6 @@ Compares the bytes that reach the second host with the size of the files that it
 copy of the results would be counted too.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import tempfile

@@ -4,8 +4,6 @@ Whole commands are timed, and their results compared. Each file has 200 words fr
 frequencies. `python -m benchmarks.word_count million` measures the memory of one run over 1,000,000 files instead.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import random

@@ -3,8 +3,6 @@
 The controller is no entry point of a package; `registry` adds it to the installed ones.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Annotated, Any
 

@@ -5,8 +5,6 @@
 The result does not depend on the installed extras.
 """
 
-from __future__ import annotations
-
 import inspect
 import textwrap
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Writes `docs/reference/known-tools.md` from the table in the code: `python docs/generate_known_tools.py`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshwit.system import known_tools

@@ -5,8 +5,6 @@
 An editor colours by patterns alone: it takes a name before `:` for a type if it begins with a capital.
 """
 
-from __future__ import annotations
-
 import json
 import plistlib
 import re

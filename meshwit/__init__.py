@@ -5,8 +5,6 @@
 The public names load on first use: a worker process and `meshwit --help` need few of them.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 

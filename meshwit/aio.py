@@ -3,11 +3,9 @@
 Each function runs its counterpart in `meshwit` or `meshwit.control` on a thread. Jobs are directly awaitable.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 import anyio.to_thread
 
@@ -15,11 +13,8 @@ from meshwit import control
 from meshwit.client import mesh
 from meshwit.peer.control.views import MeshEvent
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def _on_a_thread(function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, T]]:
+def _on_a_thread[**P, T](function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, T]]:
     @functools.wraps(function)
     async def call_in_thread(*args: P.args, **kwargs: P.kwargs) -> T:
         return await anyio.to_thread.run_sync(functools.partial(function, *args, **kwargs))

@@ -1,7 +1,5 @@
 """A blob: a handle to bytes of any size, which the mesh stores under their content hash."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path

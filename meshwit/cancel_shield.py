@@ -3,16 +3,12 @@
 anyio has a shield too, but its backend takes 25 ms to import, which every `meshwit run` would pay.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-async def wait_shielded(work: Awaitable[T]) -> T:
+async def wait_shielded[T](work: Awaitable[T]) -> T:
     """Return the result of the work. A cancellation ends only the waiting.
 
     With `asyncio.shield`, Python 3.14 would then log the work's error, even if another task handles it.

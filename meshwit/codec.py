@@ -12,8 +12,6 @@ them silently. Decoded arrays are read-only views of the buffers: no copy is mad
 others read. An aware ``datetime`` keeps its offset from UTC, not the name of its zone.
 """
 
-from __future__ import annotations
-
 import array
 import datetime
 import importlib
@@ -27,18 +25,18 @@ from dataclasses import dataclass
 from decimal import Decimal
 from itertools import chain, repeat
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 from msgspec.msgpack import Ext
 
 from meshwit.model.lazy_values import LazyValue, PaddedList
 
-Buffer: TypeAlias = bytes | bytearray | memoryview
+type Buffer = bytes | bytearray | memoryview
 if TYPE_CHECKING:
-    LargeBytes: TypeAlias = bytes | memoryview
+    LargeBytes = bytes | memoryview
     """A message field that may hold what `copy_if_small` returns."""
-    ViewedBytes: TypeAlias = bytes | memoryview
+    ViewedBytes = bytes | memoryview
     """The same, but decoded as a view of its message."""
 else:
     LargeBytes = bytes  # msgspec allows only one binary type in a union

@@ -4,8 +4,6 @@ Each function mirrors the command of the same name, without prompting. It raises
 fail, such as when it needs a local peer and none is running. Returned strings are human-readable.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterable, Iterator

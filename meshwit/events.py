@@ -4,9 +4,7 @@ Every event has a time, `at`, in seconds since the job started. Values appear in
 results.
 """
 
-from __future__ import annotations
-
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -351,10 +349,10 @@ class Completed(Event, frozen=True, tag="completed"):
     times: TimeAccount | None = None
 
 
-StreamEvent: TypeAlias = Printed | PeersLeftOut | Borrowed
+StreamEvent = Printed | PeersLeftOut | Borrowed
 """An event delivered to the caller whose functions are running."""
 
-JobEvent: TypeAlias = (
+JobEvent = (
     JobStarted
     | StatementReached
     | Traced

@@ -1,17 +1,13 @@
 """Modules and objects that are made on first use, so that a process loads only what its job needs."""
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 import re
 from collections.abc import Callable
 from types import ModuleType
-from typing import Any, AnyStr, Final, TypeVar, cast
+from typing import Any, AnyStr, Final, cast
 
 from meshwit.extras import install_command
-
-T = TypeVar("T")
 
 _EXTRAS: Final = {"av": "media", "PIL": "media", "scipy": "matrices", "duckdb": "data", "pyarrow": "data"}
 """The package extra that provides each module."""
@@ -59,12 +55,12 @@ class _LazyObject:
         return vars(self).setdefault(attribute, getattr(self._make(), attribute))
 
 
-def lazy_object(make: Callable[[], T]) -> T:
+def lazy_object[T](make: Callable[[], T]) -> T:
     """The public attributes of an object that never changes and is slow to make, such as a decoder of many messages."""
     return cast("T", _LazyObject(make))
 
 
-def lazy_pattern(pattern: AnyStr, flags: int = 0) -> re.Pattern[AnyStr]:
+def lazy_pattern[AnyStr: (bytes, str)](pattern: AnyStr, flags: int = 0) -> re.Pattern[AnyStr]:
     """A regular expression that few jobs need. Use its methods: the functions of `re` do not take it."""
     return lazy_object(lambda: re.compile(pattern, flags))
 
@@ -73,5 +69,5 @@ def is_installed(name: str) -> bool:
     """True if the module can be imported; does not import it."""
     try:
         return importlib.util.find_spec(name) is not None
-    except (ImportError, ValueError):
+    except ImportError, ValueError:
         return False

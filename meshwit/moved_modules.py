@@ -5,8 +5,6 @@ release must both accept and emit the old names: `ReleasedNameFinder` imports th
 pickle write them. The functions and classes that pickles name in these modules must not be renamed.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 from types import FunctionType, ModuleType

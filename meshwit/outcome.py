@@ -1,7 +1,5 @@
 """The outcome of a job: its state, its results and its error."""
 
-from __future__ import annotations
-
 import enum
 from typing import Any
 

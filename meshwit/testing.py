@@ -14,8 +14,6 @@ Methods can also be called directly: `Primes().Count(0, 100)`, with `context_in(
 No running peer is involved. Only this module needs pytest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -10,8 +10,6 @@
 The exit status is 1 if a target is missed, an invariant is broken, or with `--twice` a seed gave two different runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """Two simple schedulers for comparison: a static split by score, and a pull of one task at a time."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 

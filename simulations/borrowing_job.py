@@ -1,7 +1,5 @@
 """A real leader with its schedulers and verifier, whose members and lenders are queues in virtual time."""
 
-from __future__ import annotations
-
 import array
 import itertools
 import math

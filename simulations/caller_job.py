@@ -5,8 +5,6 @@ that take turns. Serving it takes processor time from the caller's own tasks. Th
 leader learns, and in what it may take back; see `Kind`.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections import Counter, deque

@@ -6,8 +6,6 @@ same seed and commit give the same run. The simulated parts write what happens w
 The engine knows nothing of networks and protocols.
 """
 
-from __future__ import annotations
-
 import hashlib
 import heapq
 import random

@@ -4,8 +4,6 @@ It is for scenarios that are not about forming, which takes longer than all the 
 are those that the peers would reach by themselves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Protocol
 

@@ -5,8 +5,6 @@ peer that keeps the rules is accused. Datagrams fit into a packet, and no peer s
 undisturbed is not declared dead. Deaths are recorded with their time, for the targets of scenarios.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, Protocol
 

@@ -1,7 +1,5 @@
 """Mesh of simulated gossip peers: adds, starts and kills them, and compares what they believe of each other."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 import msgspec

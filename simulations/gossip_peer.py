@@ -5,8 +5,6 @@ is none. Two peers keep one link. The link to a member that is declared dead is 
 count as a second one, and nothing waits behind a stalled connection.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol, assert_never
 
 from meshwit.gossip.config import GossipConfig

@@ -7,8 +7,6 @@ Missing data has to come over its link before a batch can start. Workers can cha
 join.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections import deque

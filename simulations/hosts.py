@@ -3,8 +3,6 @@
 A host is one device with at most one process that listens.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 from typing import Final, Protocol

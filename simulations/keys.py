@@ -4,8 +4,6 @@ They reject damaged messages as real ones do (a test compares both), but anybody
 hash keyed with the public key.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from typing import Final

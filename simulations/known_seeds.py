@@ -1,7 +1,5 @@
 """Seeds that once failed, with the error that each of them showed. Tests play them first."""
 
-from __future__ import annotations
-
 from typing import Final
 
 KNOWN_SEEDS: Final[tuple[tuple[str, int, str], ...]] = (

@@ -5,8 +5,6 @@ but stall as TCP does. Paths can be cut in one direction or both. A host can be 
 host is notified), its process killed (its streams close, dials are refused) or frozen (all waits, as after SIGSTOP).
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Network paths between hosts: reachability, cuts, loss and delay."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from simulations.engine import Simulation

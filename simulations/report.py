@@ -1,7 +1,5 @@
 """Reports of runs, as a table or as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

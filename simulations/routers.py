@@ -1,14 +1,12 @@
 """Addresses and NAT of simulated sites. A host without a router is on the one network 10.0.0.0/8."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from simulations.hosts import Host
 
-RouterKind: TypeAlias = Literal["public", "home", "loud", "symmetric"]
+type RouterKind = Literal["public", "home", "loud", "symmetric"]
 """No NAT; NAT that preserves ports; the same, but it refuses instead of dropping; NAT with random ports."""
 
 _FLAT: Final = IPv4Network("10.0.0.0/8")

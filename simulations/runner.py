@@ -1,7 +1,5 @@
 """Runs scenarios seed by seed, in one process or in several; on request twice, to compare the traces."""
 
-from __future__ import annotations
-
 import logging
 import multiprocessing
 import os

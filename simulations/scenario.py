@@ -4,8 +4,6 @@ Targets are checked against the samples of all seeds of one size together, so th
 thousand peer-hours can come from many short runs.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final

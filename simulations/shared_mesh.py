@@ -3,8 +3,6 @@
 Each job is one Grid step. Scripts, gossip and replication are left out, so that hundreds of jobs fit into one run.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

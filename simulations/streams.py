@@ -6,8 +6,6 @@ to three seconds. While a path is cut, the first message in the queue is sent ag
 minutes. So a stream that stalled for minutes stays stalled for minutes after the path is back, like a real one.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import deque
 from typing import Final

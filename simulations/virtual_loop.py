@@ -5,17 +5,14 @@ order, so a run repeats exactly if its code draws random numbers from seeds and 
 loop opens no socket. It is for code that needs asyncio; cores run faster on the event heap (`engine`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Coroutine
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from meshwit.model.ids import PeerId
 
 Address = tuple[str, int]
-T = TypeVar("T")
 Received = Callable[[PeerId, Address, bytes], None]
 PAYLOAD_BYTES_MAX: Final = 1200
 
@@ -62,7 +59,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         """Do nothing: the selector never sleeps."""
 
 
-def run_virtually(main: Coroutine[Any, Any, T]) -> T:
+def run_virtually[T](main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine to its end in virtual time."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(main)

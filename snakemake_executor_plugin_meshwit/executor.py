@@ -1,7 +1,5 @@
 """Runs each job of a workflow through one process of `meshwit exec`."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

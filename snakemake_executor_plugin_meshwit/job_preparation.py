@@ -4,8 +4,6 @@ Starting Snakemake takes seconds, and it examines files that differ in every run
 Only this module uses parts of Snakemake beyond the plugin interface.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Turns the threads and resources of a job into options of `meshwit exec`."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from snakemake_interface_common.exceptions import WorkflowError

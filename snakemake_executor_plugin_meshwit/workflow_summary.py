@@ -1,7 +1,5 @@
 """Sums up where the jobs of a workflow have run, and which work was wasted."""
 
-from __future__ import annotations
-
 import itertools
 import secrets
 from collections import Counter

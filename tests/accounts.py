@@ -4,8 +4,6 @@ If pytest runs as root, each command starts through `become_user.py`. Otherwise 
 `HOME` differs.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import json

@@ -1,7 +1,5 @@
 """Fake jobs, whose events and outcomes are supplied by the test."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """A peer without a mesh behind it, served by the real control API on a real socket: what commands talk to in tests."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable

@@ -7,8 +7,6 @@ needs more tasks than those slots, so give the devices a fixed number with `--sl
 Tasks reach a gate by TCP, because meshwit would react to a file that they share.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import socket

@@ -1,7 +1,5 @@
 """Functions that peers can import by name, and one exception of their own."""
 
-from __future__ import annotations
-
 import threading
 import time
 from os import getpid as borrowed

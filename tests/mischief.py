@@ -1,7 +1,5 @@
 """A controller whose activities misbehave, each in its own way, where their argument is 3; and some that wait."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

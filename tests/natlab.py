@@ -13,8 +13,6 @@ All homes use 192.168.1.0/24. `delay` needs vde-switch and vde-wirefilter, `renu
 miniupnpd.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import tempfile

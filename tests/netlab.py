@@ -5,8 +5,6 @@ fd77::10 and up). The switch is a bridge in a namespace of its own, so nothing o
 machine's firewall does not meddle. All names carry the pid of the test's process; what dead ones left is swept.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import functools

@@ -1,13 +1,9 @@
 """Waits and clocks that keep tests independent of the load of their machine."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Coroutine
-from typing import Any, Final, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Final
 
 PATIENCE_S: Final = 60.0
 """Limit of a wait for something that must happen. Only a failing test pays it; a lower one fails on busy machines."""
@@ -15,7 +11,7 @@ STEP_S: Final = 0.02
 """The most that a steady clock advances at once: above a tick of Windows' clock, and far below the tests' timeouts."""
 
 
-def run_steadily(main: Coroutine[Any, Any, T]) -> T:
+def run_steadily[T](main: Coroutine[Any, Any, T]) -> T:
     """Like `asyncio.run`, but the loop's clock leaves out the time in which the process did not get to run.
 
     So a short timeout expires only after many turns of the loop. This does not help with waits for other processes.

@@ -3,8 +3,6 @@
 It changes only what test code does. The product keeps the defaults of the system, so that its own mistakes still fail.
 """
 
-from __future__ import annotations
-
 import ctypes
 import functools
 import os

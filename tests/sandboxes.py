@@ -1,7 +1,5 @@
 """Finds sandbox tiers for tests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -4,8 +4,6 @@ Quick tests belong to the stage `newest`. Long tests are divided into shares, an
 the main paths. Because a stage installs all that its tests need, a skipped test fails there.
 """
 
-from __future__ import annotations
-
 import functools
 import math
 import zlib

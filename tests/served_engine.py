@@ -1,7 +1,5 @@
 """A whole peer without a mesh, in a thread of its own, behind the real control API: programs reach it from outside."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

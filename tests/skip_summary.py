@@ -3,8 +3,6 @@
 It reads the reasons of the skips. So a reason should name what is missing, in a word that `PACKAGES` has.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections import Counter

@@ -3,8 +3,6 @@
 After every fault the session goes on as if nothing had been.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -21,8 +21,6 @@ more. Lines of a script without a `Job` stand in the body of one.
 ===============  =====================================================================================================
 """
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 import os

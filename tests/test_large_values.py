@@ -1,7 +1,5 @@
 """Large values survive encoding, and are recognised in bounded time."""
 
-from __future__ import annotations
-
 import datetime
 import gc
 

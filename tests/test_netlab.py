@@ -1,7 +1,5 @@
 """The lab of network namespaces does what tests rely on: hosts reach each other, cables are cut, networks split."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -1,7 +1,5 @@
 """What a user installs: the wheel with its examples, the extras, and the advice on how to get them."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The clock on which tests with short timeouts rely."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """CI reaches every test, and notices when one is skipped."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

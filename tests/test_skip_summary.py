@@ -1,7 +1,5 @@
 """The end of the test command says what was skipped, and what to install."""
 
-from __future__ import annotations
-
 import re
 
 from tests.accounts import ROOT

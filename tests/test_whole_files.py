@@ -1,7 +1,5 @@
 """Files are written whole or not at all, and a program that is killed leaves nothing behind."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -6,8 +6,6 @@ one stands for a pulled cable. Another peer, which is not lost, follows the job.
 `--runs 100 --minutes 60` while nothing else runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -3,8 +3,6 @@
 The time is from the submission of a job to its outcome, over one connection to its leader.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import sys

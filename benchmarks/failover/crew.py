@@ -1,7 +1,5 @@
 """Peers of one slot on this device, which get jobs and are killed, frozen and started again; and the jobs, followed."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import sys
@@ -347,6 +345,6 @@ def crew(count: int, keep: Path | None = None) -> Iterator[Crew]:
         try:
             made.whole()
             yield made
-        except (TimeoutError, RuntimeError, PeerError):
+        except TimeoutError, RuntimeError, PeerError:
             print(made.logs(), file=sys.stderr)
             raise

@@ -1,7 +1,5 @@
 """Measured figures with their targets. Pure."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Sequence
 from typing import TypedDict

@@ -4,8 +4,6 @@ The same job runs undisturbed just before, with the same leader and workers. The
 undisturbed time up to the loss, plus the time that the remaining peers need for the rest.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

@@ -4,8 +4,6 @@ Each run of an item writes a line when it begins and one when it ends, with the 
 share this machine's clock.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence

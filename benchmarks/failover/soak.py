@@ -5,8 +5,6 @@ jobs run, its memory changes by more than the growth. Growth of memory is the sl
 squares), not the difference of two.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import statistics

@@ -4,8 +4,6 @@ Needs the extras `test` and `bench`, and parallel, ffmpeg, ImageMagick, sqlite3,
 on two hosts has data that no device has seen, and each result is compared with that of the usual tool.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import statistics

@@ -1,7 +1,5 @@
 """The inputs of one workload on the caller's host, and the lines that are timed on them."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import sys

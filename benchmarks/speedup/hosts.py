@@ -1,7 +1,5 @@
 """Two hosts with one core each, and a link of a given speed. The second has only meshwit."""
 
-from __future__ import annotations
-
 import compileall
 import contextlib
 import os

@@ -3,8 +3,6 @@
 Generating each file would take longer than the workloads do, so most are one random sample, shifted or numbered.
 """
 
-from __future__ import annotations
-
 import io
 import random
 import subprocess

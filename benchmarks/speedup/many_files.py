@@ -4,8 +4,6 @@ Each call reads one file of 20 kB and writes another, on the second host. Every 
 their memory holds nothing of a larger job. Memory is the peak proportional set size of all processes of a host.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 

@@ -1,7 +1,5 @@
 """Counts what a caller sends when cold workers need its environment: `python -m benchmarks.speedup.spreading`."""
 
-from __future__ import annotations
-
 from tests.file_view.user_hosts import Desk, desk_of
 
 WORKERS = 8

@@ -5,8 +5,6 @@ kernel's work, and the machine must be quiet. Memory is the proportional set siz
 the peer included.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

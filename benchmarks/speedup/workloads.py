@@ -4,8 +4,6 @@ Lines are for bash. `$count` is the number of inputs, `$jobs` that of the local 
 measurement, so that no input or output is already known to any device.
 """
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 from typing import NamedTuple

@@ -11,8 +11,6 @@ Every system is timed at its caller, from the submission to the last result. The
 an impossible time, or a case that meshwit did not finish.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Bare TLS 1.3 as a contestant: arrays go over blocking sockets to four processes, and back. No system does less."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import socket

@@ -6,8 +6,6 @@ and Sethi, "A level algorithm for preemptive scheduling", JACM 1977: it is reach
 below without).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ All processes of a contestant inherit its folder in an environment variable, so 
 node are found and ended too.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -5,8 +5,6 @@ It speaks in lines of JSON. It prints `{"ready": true}`, and reads `{"works": [.
 `{"failed": "..."}`. It ends with its input.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ It takes a number by writing a file with its process id, by which the fastest ma
 replaces a dead one takes over its number. The workers of every system import this module, so it imports little.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

@@ -4,8 +4,6 @@ The slowest peer starts first and so leads: a fault hits a worker, not the sched
 Tasks with work are the Grid step of a script, which has strategies. Single tasks and arrays are calls of an executor.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Interface of the systems that are compared."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack

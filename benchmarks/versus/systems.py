@@ -6,8 +6,6 @@ started again after a fault. Pools lose a worker process; HyperQueue and GNU par
 task, lose a task.
 """
 
-from __future__ import annotations
-
 import concurrent.futures
 import importlib
 import importlib.util

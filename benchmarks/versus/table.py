@@ -1,7 +1,5 @@
 """Results of the comparison as a table and as a chart. Pure but for the chart."""
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 import statistics

@@ -1,7 +1,5 @@
 """Build the manual as a website, and fail if a link is broken."""
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

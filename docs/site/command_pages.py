@@ -1,7 +1,5 @@
 """Generates a page for each command from the same code that prints its `--help`."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Generates the Python reference, as directives that make Sphinx read the signatures and docstrings."""
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import re

@@ -1,7 +1,5 @@
 """Turns the repository's Markdown into the sources that Sphinx builds."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable

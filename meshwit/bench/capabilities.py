@@ -12,8 +12,6 @@ Without a GPU the strings and sizes of `gpu` are absent. `gpu.metal` and `gpu.op
 affect `gpu`. The owner's own properties come in addition.
 """
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Mapping
 from functools import cache

@@ -1,7 +1,5 @@
 """The number of cores that this process may use, after affinity, container quota and ``PYTHON_CPU_COUNT``."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

@@ -4,8 +4,6 @@ It covers CPU model, usable cores, memory, GPUs, system, Python's minor version,
 not identify a device: two of the same kind have the same fingerprint.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import platform

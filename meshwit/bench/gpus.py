@@ -4,8 +4,6 @@ The distribution `nvidia-ml-py` is optional. Any problem, from a missing driver 
 here; no other module deals with it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from functools import cache

@@ -1,7 +1,5 @@
 """The current load of the device. A probe takes a millisecond."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import threading

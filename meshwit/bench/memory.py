@@ -1,7 +1,5 @@
 """Memory available to this process: physical memory, or a lower cgroup limit."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ Even a single core is measured in a child, to avoid contention with the peer's e
 at the time limit, which ends all waits.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

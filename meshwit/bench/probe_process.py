@@ -4,8 +4,6 @@ Reads commands from stdin and writes results to stdout, as JSON lines. Reports r
 exits when stdin closes.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any, Final
 

@@ -6,8 +6,6 @@ of its own), and bytes (hashed, compressed). It never changes within one `PROBE_
 compared otherwise.
 """
 
-from __future__ import annotations
-
 import hashlib
 import time
 import zlib

@@ -3,8 +3,6 @@
 Blocks, so call it on a thread of its own. Values that cannot be measured are 0; nothing raises.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 import time

@@ -4,8 +4,6 @@ If the file cannot be read, for any reason, everything is measured again. If it 
 measures again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -93,7 +91,7 @@ def _read(file: Path) -> History:
     try:
         with file.open("rb") as opened:
             stored = msgspec.json.decode(opened.read(_FILE_BYTES_MAX), type=History)
-    except (OSError, msgspec.MsgspecError, ValueError, RecursionError):
+    except OSError, msgspec.MsgspecError, ValueError, RecursionError:
         return {}
     plausible = {
         key: [one for one in measurements if is_plausible(one)][-HISTORY_MAX:] for key, measurements in stored.items()

@@ -17,8 +17,6 @@ mean with other classes would break that proportion. The composition is in the u
 bytes. A peer that offers fewer slots than cores uses `score_of_slots`.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Sequence
 from typing import Final
@@ -208,7 +206,7 @@ def decode_scores(payload: bytes) -> dict[str, float]:
     """The `score` and classes that a peer reports; empty if they are implausible. Never raises."""
     try:
         reported = msgspec.msgpack.decode(payload, type=dict[str, float])
-    except (msgspec.MsgspecError, ValueError, RecursionError):  # ValueError: a text that is not UTF-8
+    except msgspec.MsgspecError, ValueError, RecursionError:  # ValueError: a text that is not UTF-8
         return {}
     found: dict[str, float] = {name: reported[name] for name in ("score", *CLASSES) if name in reported}
     # `not a <= b` instead of `a > b`, since both are false for NaN.

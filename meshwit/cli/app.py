@@ -1,7 +1,5 @@
 """The command table, the lazily importing command group, and fatal error handling."""
 
-from __future__ import annotations
-
 import errno
 import gc
 import importlib

@@ -3,8 +3,6 @@
 If the peer cannot respond, the functions return None and the caller measures directly.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshwit.bench.score_cache import cached_scores
@@ -35,7 +33,7 @@ def request_scores(peer: ControlClient, folder: Path, fingerprint: str) -> Score
     before = cached_scores(folder, fingerprint)
     try:
         peer.bench()
-    except (NoAnswerError, OtherVersionError):
+    except NoAnswerError, OtherVersionError:
         return None
     except PeerError as error:
         raise CommandError(sanitize(error.message), error.hint, ExitCode.FAILED) from None
@@ -53,7 +51,7 @@ def request_rate(peer: ControlClient, activity: str) -> RateView | None:
     """
     try:
         return peer.rate(activity)
-    except (NoAnswerError, OtherVersionError):
+    except NoAnswerError, OtherVersionError:
         return None
     except PeerError as error:
         raise CommandError(sanitize(error.message), error.hint, ExitCode.FAILED) from None

@@ -1,7 +1,5 @@
 """Bundle a bug report in one file: versions, findings, this device's view of the mesh, and its log."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib.metadata
 import itertools

@@ -11,20 +11,17 @@ of type `JobOptions` stands for the options in `JOB_OPTIONS`. A command with man
 and lists the spellings of earlier releases as `aliases`.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from types import NoneType, UnionType
-from typing import Annotated, Any, Literal, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints
 
 import click
 
 from meshwit.cli.script_blocks import refuse_script_block
 from meshwit.client.errors import ExitCode
 
-Function = TypeVar("Function", bound=Callable[..., None])
 _PLAIN = {str: click.STRING, int: click.INT, float: click.FLOAT, bool: click.BOOL}
 
 
@@ -205,7 +202,7 @@ class CommandLine:
         self._commands: dict[str, tuple[Callable[..., None], dict[str, Any]]] = {}
         self._group: Callable[..., None] | None = None
 
-    def command(self, name: str = "", **settings: Any) -> Callable[[Function], Function]:
+    def command[Function: Callable[..., None]](self, name: str = "", **settings: Any) -> Callable[[Function], Function]:
         """Add a function as a command. Settings are those of `DescribedCommand`; `cls` is a subclass of it."""
 
         def add(function: Function) -> Function:
@@ -214,7 +211,7 @@ class CommandLine:
 
         return add
 
-    def group(self, **settings: Any) -> Callable[[Function], Function]:
+    def group[Function: Callable[..., None]](self, **settings: Any) -> Callable[[Function], Function]:
         """Make it a group of commands; the function runs before each of them."""
 
         def add(function: Function) -> Function:

@@ -4,8 +4,6 @@ bash, zsh and fish use click's scripts. PowerShell and scripts installed by rele
 (`complete_SHELL`); both are supported.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """`attach`, `result` and `resume` for a job whose results are written by its kind, such as a render."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Starts a worker process for `meshwit each` before the command is imported, so that both load at the same time."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 For each launcher it forks a process, which takes over the launcher's state and runs the ordinary command.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import os

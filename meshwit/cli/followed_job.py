@@ -1,7 +1,5 @@
 """Follows a job that was submitted earlier, here or on another device, and prints its results."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -4,8 +4,6 @@ only follows a job detaches at the first.
 The signal handler only counts. The count is read between polls, so no operation is interrupted halfway.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 from types import FrameType, TracebackType

@@ -1,7 +1,5 @@
 """Look up a job by id, id prefix or name."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Options, error reporting and confirmation for commands that talk to the local peer."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import sys

@@ -1,7 +1,5 @@
 """The overview that `meshwit status` prints. It fits on one screen, however large the mesh is."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections import Counter

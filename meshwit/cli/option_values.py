@@ -1,7 +1,5 @@
 """Read option values with the parsers in `meshwit.model`. Each function raises CommandError for an invalid value."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -5,8 +5,6 @@
 language's conversions.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import re

@@ -1,7 +1,5 @@
 """Choose the peer for job commands. Every peer knows all jobs, so the first local one will do."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Iterator

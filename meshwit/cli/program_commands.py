@@ -1,12 +1,10 @@
 """What the commands share that run a user's program."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
 from collections.abc import Iterator, Sequence
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import click
 
@@ -22,13 +20,13 @@ from meshwit.programs.run_preparation import CommandOptions
 from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.workspace.file_view.availability import resolve_local_paths
 
-AttachedOptions: TypeAlias = Annotated[
+AttachedOptions = Annotated[
     JobOptions, Without("at", "after", "every", "detach", "on_end", "borrow", "verify_all", "keep_unchecked", "retries")
 ]
-CacheBy: TypeAlias = Annotated[
+CacheBy = Annotated[
     CacheMode | None, Option("--cache-by", help="Use the cache. With `content`, a file's new time alone is no change.")
 ]
-LiveOption: TypeAlias = Annotated[
+LiveOption = Annotated[
     list[str] | None, Option("--live", metavar="PATH", help="Receive this log or checkpoint while the command runs.")
 ]
 _BROKEN_PIPE: Final = 141

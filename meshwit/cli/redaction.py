@@ -5,8 +5,6 @@ could carry one is left out as a whole: commands, the inputs of items, and what 
 keep those, because their owner needs them. Names of files and devices stay, since no diagnosis works without them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

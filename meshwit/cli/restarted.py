@@ -3,8 +3,6 @@
 python -m meshwit.cli.restarted [NAME=VALUE ...] [options of `meshwit up`]
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Options that commands share: how a followed job is shown, and where its results go."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, NamedTuple, Protocol

@@ -1,8 +1,6 @@
 """Runs one job of a script, by the peer of this device or in this process, shows its progress and collects its
 results."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """The options of `meshwit run`."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any, NamedTuple

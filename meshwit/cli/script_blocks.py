@@ -5,8 +5,6 @@ PowerShell takes braces for a script block, and assumes that the program is anot
 options such as ffmpeg's `-i` as abbreviations of these two, so `-i {}` becomes `-inputFormat xml`, without the block.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 from typing import Final

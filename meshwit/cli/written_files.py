@@ -1,7 +1,5 @@
 """Fetches the files that a job from the dashboard has written in its copy of an upload, or says where they are."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshwit.cli.result_options import ResultOptions

@@ -3,8 +3,6 @@
 The public names load on first use, since most commands need only `connection`.
 """
 
-from __future__ import annotations
-
 import importlib
 
 TYPE_CHECKING = False  # importing `typing` would double the start time of a launcher

@@ -1,7 +1,5 @@
 """Output for the user: printed by the command line, or captured and returned by `meshwit.control`."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import sys

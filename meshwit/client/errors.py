@@ -5,8 +5,6 @@ found · 3 the script has errors · 70 a bug in meshwit · 130 cancelled. They a
 their meaning.
 """
 
-from __future__ import annotations
-
 import enum
 
 

@@ -1,7 +1,5 @@
 """Decides whether the tasks of a job are offered a file view, and finds the devices that need copies all the same."""
 
-from __future__ import annotations
-
 import glob
 import os
 import shutil

@@ -5,8 +5,6 @@ if their owners allow it (`meshwit up --allow-pickle`). Importing this module re
 dependency of meshwit.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """Explain to a caller running in-process why the mesh's other devices are not used."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

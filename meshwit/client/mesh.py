@@ -8,8 +8,6 @@
 Jobs outlive the caller. All calls raise `PeerError` if no peer is running here.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

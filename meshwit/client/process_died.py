@@ -1,7 +1,5 @@
 """The error of a task whose process died. It has its own module because its base class is slow to import."""
 
-from __future__ import annotations
-
 from concurrent.futures.process import BrokenProcessPool
 
 from meshwit.client.task_errors import TaskError

@@ -5,8 +5,6 @@ the job alone. There is one per process; it starts on demand, and its workers ex
 in-process peer with its own settings.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import io
@@ -18,7 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 from msgspec.structs import replace
@@ -59,7 +57,6 @@ else:
     state_capture = lazy_module("meshwit.pycall.caller_state.state_capture")
     local_streams = lazy_module("meshwit.client.executor.local_streams")
 
-T = TypeVar("T")
 _log = logging.getLogger(__name__)
 WAIT_SLICE_S = 0.5
 """On Windows a wait without a timeout cannot be interrupted from the keyboard."""
@@ -380,7 +377,7 @@ def _compile(script: str | Path, registry: Registry | None) -> CompiledScript:
 def _is_path(text: str) -> bool:
     try:
         return text.endswith(".wit") or Path(text).is_file()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 
@@ -431,7 +428,7 @@ def run(script: str | Path | CompiledScript, *args: object, job: str | None = No
     return notes.finish(_wait(_start(load_program(script), job, args, params, notes)))
 
 
-def waited(future: Future[T], timeout_s: float | None = None) -> T:
+def waited[T](future: Future[T], timeout_s: float | None = None) -> T:
     """The result of a future; the wait can be interrupted from the keyboard on all systems. Raises what the future
     raised."""
     if timeout_s is not None:

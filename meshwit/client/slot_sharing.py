@@ -1,7 +1,5 @@
 """Decides whether tasks share slots, for a job that asks for more at a time than its devices have."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from meshwit.lazy import lazy_module

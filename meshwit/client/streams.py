@@ -4,8 +4,6 @@ A stream sends only as many items as keep the peers busy. The others wait here, 
 Subclasses decide where the items go: to a peer in this process, or to the running peer of this device.
 """
 
-from __future__ import annotations
-
 import abc
 import re
 import threading

@@ -1,7 +1,5 @@
 """Exceptions of futures whose tasks ended without a value."""
 
-from __future__ import annotations
-
 import contextlib
 import linecache
 import re

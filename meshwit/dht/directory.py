@@ -7,8 +7,6 @@ republishes it, or withdraws it with an empty record that outlives the last copy
 Everything runs on the current asyncio loop and uses its time; `clock` only governs record expiry.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import OrderedDict

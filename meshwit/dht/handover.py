@@ -5,8 +5,6 @@ A list shorter than k admits every new node. A node that does not fit into its b
 records travel in one datagram. The work runs in the background, with a few datagrams in flight.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ a key is crowded, owners also publish one level deeper, under a key for the firs
 reader that needs more owners than a crowded key returns searches the keys below it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final, NewType
 

@@ -6,8 +6,6 @@ alpha to k once answers bring no closer node (Kademlia, section 2.3), as in the 
 the highest version wins, not the most frequent one; every record is verified.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import insort
 from collections.abc import Iterator, Sequence

@@ -5,11 +5,9 @@ arguments]`. msgspec reads and writes them: it produces the same bytes as the pa
 limits recursion. Arguments are arrays: later versions append fields, and earlier ones ignore unknown ones.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from functools import lru_cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -22,8 +20,6 @@ MESSAGE_ID_BYTES: Final = 20
 HEAD_BYTES: Final = 1 + MESSAGE_ID_BYTES
 STORED_AT_ONCE_MAX: Final = 8
 """Records in one `store`."""
-
-T = TypeVar("T")
 
 
 class DirectoryRecord(msgspec.Struct, frozen=True, array_like=True):
@@ -196,7 +192,7 @@ def is_key(raw: bytes) -> bool:
     return len(raw) == ID_BYTES
 
 
-def _decode(decoder: msgspec.msgpack.Decoder[T], body: bytes) -> T:
+def _decode[T](decoder: msgspec.msgpack.Decoder[T], body: bytes) -> T:
     try:
         return decoder.decode(body)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:

@@ -1,7 +1,5 @@
 """Per-node state: round-trip times for timeouts, shunned nodes and request budgets."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 from meshwit.dht.routing import Contact

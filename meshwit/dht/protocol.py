@@ -6,8 +6,6 @@ storage. Responses always fit in a datagram. Second-hand addresses are used only
 override first-hand ones.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Iterable

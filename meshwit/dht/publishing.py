@@ -1,7 +1,5 @@
 """Publishes this peer's records: stores them at the k closest nodes, renews them before they expire, withdraws them."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -1,7 +1,5 @@
 """Validate records, both when stored and when read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from meshwit.dht.keys import topic_error

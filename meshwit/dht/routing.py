@@ -5,8 +5,6 @@ bucket). The k closest nodes are exact (the package takes the first k that it fi
 oldest node at every message. Time is that of the event loop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 

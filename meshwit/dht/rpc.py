@@ -5,8 +5,6 @@ round trip. An answer counts only from the node that was asked. A failing node i
 given random source. Requests in flight are limited. Missing attributes are errors, not remote calls.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Settings of the directory, each with the effect of a value that is too low or too high."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

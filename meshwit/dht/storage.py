@@ -6,8 +6,6 @@ crowded key each node keeps its own random choice, so that together they know ma
 from its id, which other nodes keep.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Iterable, Iterator

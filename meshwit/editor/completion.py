@@ -1,7 +1,5 @@
 """Completions: the names the checker would accept at the cursor, with their signatures."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from lsprotocol.types import (

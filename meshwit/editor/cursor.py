@@ -1,7 +1,5 @@
 """Cursor context in an incomplete script: the preceding name, and what is valid there."""
 
-from __future__ import annotations
-
 import enum
 import itertools
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Markdown hover text for names."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshwit.editor.script_names import Meaning, ScriptNames

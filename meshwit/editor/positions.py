@@ -3,8 +3,6 @@
 Editors count columns in code units, usually UTF-16, where a character above U+FFFF takes two.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 

@@ -3,11 +3,8 @@
 The script may be incomplete; names are resolved in whatever parses.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
-from typing import TypeAlias
 
 import msgspec
 
@@ -25,7 +22,7 @@ from meshwit.lang.syntax.parser import DEFAULT_LIMITS, parse
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.types import Member, ScriptType
 
-Meaning: TypeAlias = Variable | tree.JobNode | Activity | ScriptType | Member
+type Meaning = Variable | tree.JobNode | Activity | ScriptType | Member
 
 
 class ScriptNames:

@@ -4,15 +4,13 @@ The editor sends the full text with each change, so both sides stay in sync. Dur
 checked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, BinaryIO, TypeAlias
+from typing import Any, BinaryIO
 
 from lsprotocol import types as lsp
 from pygls.exceptions import JsonRpcInvalidParams
@@ -43,7 +41,7 @@ _SEVERITIES = {Severity.ERROR: lsp.DiagnosticSeverity.Error, Severity.WARNING: l
 _UNUSED = {"WIT901", "WIT902", "WIT903"}
 
 
-Explain: TypeAlias = Callable[[CompiledScript | None, list[Diagnostic]], list[Diagnostic]]
+type Explain = Callable[[CompiledScript | None, list[Diagnostic]], list[Diagnostic]]
 
 
 def _check_against_device(script: CompiledScript | None, found: list[Diagnostic]) -> list[Diagnostic]:
@@ -172,7 +170,7 @@ class _RequestHandlers:
             function = inspect.unwrap(code.function) if code else None
             file = inspect.getsourcefile(function)  # type: ignore[arg-type]  # None raises TypeError, too
             line = inspect.getsourcelines(function)[1] - 1  # type: ignore[arg-type]
-        except (TypeError, OSError):
+        except TypeError, OSError:
             return None
         start = lsp.Position(line, 0)
         return lsp.Location(Path(file).as_uri(), lsp.Range(start, start)) if file else None

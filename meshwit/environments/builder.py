@@ -1,7 +1,5 @@
 """Builds an environment. Each package comes from another environment here, the caller's device, or else the index."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

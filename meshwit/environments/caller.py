@@ -1,7 +1,5 @@
 """Describes the environment of a caller. Every stream pays for this, so it reads little package metadata."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -188,5 +186,5 @@ def origin_of(value: object) -> str:
 def _main_metadata() -> DeclaredNeeds:
     try:
         return DeclaredNeeds(read_metadata(Path(vars(sys.modules["__main__"]).get("__file__") or "")).requirements)
-    except (OSError, ValueError):  # it has no file, or already runs without valid metadata
+    except OSError, ValueError:  # it has no file, or already runs without valid metadata
         return DeclaredNeeds()

@@ -1,7 +1,5 @@
 """Decides what a device settles for when it cannot build all that the Python of a command has."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Set
 
 import msgspec

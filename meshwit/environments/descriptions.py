@@ -1,7 +1,5 @@
 """What devices send each other about environments."""
 
-from __future__ import annotations
-
 import re
 import sys
 import sysconfig

@@ -1,7 +1,5 @@
 """Finds the modules in which a built environment still differs from the Python of a caller's command."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final, NamedTuple
 

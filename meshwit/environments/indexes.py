@@ -4,8 +4,6 @@ An installed package does not record its index. So if a caller uses other indexe
 identify a package only on devices that use them too, unless those indexes cannot provide it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -119,7 +117,7 @@ def _read_toml(file: Path) -> list[_Index]:
             assigned = list(_assigned_packages(tools.get("poetry", {}), "source", source.get("name")))
             found.append(_Index(str(source["url"]), assigned if source.get("priority") == "explicit" else None))
         return found
-    except (OSError, ValueError, AttributeError, TypeError):  # the tools themselves report invalid settings
+    except OSError, ValueError, AttributeError, TypeError:  # the tools themselves report invalid settings
         return []
 
 

@@ -1,7 +1,5 @@
 """Runs uv, with the configuration of the device's owner, and shortens its errors to one line."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """Reads the distributions in package folders, which may belong to another interpreter. Imports none of them."""
 
-from __future__ import annotations
-
 import contextlib
 import csv
 import hashlib

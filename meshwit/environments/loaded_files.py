@@ -1,20 +1,18 @@
 """Lists the modules and libraries that a caller has loaded, so that a view can fetch each package in one go."""
 
-from __future__ import annotations
-
 import os
 import sys
 import types
 import zlib
 from functools import lru_cache
 from importlib.machinery import ModuleSpec
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
 from meshwit.system.mounting.mapped_pages import list_touched_ranges
 
-LoadedFiles: TypeAlias = dict[bytes, list[tuple[int, int]]]
+type LoadedFiles = dict[bytes, list[tuple[int, int]]]
 """Absolute paths, each with the ranges of bytes that were used; none for a file that was read whole."""
 FILES_MAX: Final = 10_000
 """This keeps the message that opens a stream small."""

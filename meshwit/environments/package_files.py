@@ -1,7 +1,5 @@
 """Lists the files of Python's packages and of its standard library, as their own records name them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """Decides how many of a caller's packages a job takes along, and which go first."""
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Iterable, Mapping

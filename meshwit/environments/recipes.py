@@ -4,8 +4,6 @@ With the peer's version of Python, it is a layer over the peer's packages, and h
 that only this device has, and its own builds such as those for CUDA, stay in use.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

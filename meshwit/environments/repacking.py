@@ -1,7 +1,5 @@
 """Copies an installed package: into a wheel for another device, or directly into another environment."""
 
-from __future__ import annotations
-
 import csv
 import io
 import os

@@ -1,7 +1,5 @@
 """Reads the inline metadata of a script (PEP 723)."""
 
-from __future__ import annotations
-
 from itertools import takewhile
 from pathlib import Path
 from typing import Final

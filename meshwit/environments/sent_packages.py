@@ -1,7 +1,5 @@
 """A caller's packages as a job takes them along: the metadata of all, and wheels of those that other devices lack."""
 
-from __future__ import annotations
-
 import io
 import tempfile
 import zipfile

@@ -4,8 +4,6 @@ An environment is complete once it has a manifest, and never changes afterwards.
 is locked. Only the holder of the store's lock adds or removes environments.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

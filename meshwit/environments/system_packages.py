@@ -1,7 +1,5 @@
 """Finds the packages of dpkg and conda that have installed some files. It only reads their records."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -4,12 +4,10 @@
 batch, and the leader stores it with the results. An entry is the letter of a `FileAccess` followed by a path.
 """
 
-from __future__ import annotations
-
 import enum
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 _BATCH_BYTES_MAX: Final = 256 << 20
 """Limit for an unpacked batch, which may come from another peer."""
@@ -37,7 +35,7 @@ class FileAccess(enum.StrEnum):
     """Ran a program in the folder itself, which may have changed anything."""
 
 
-FileUse: TypeAlias = tuple[FileAccess, str]
+type FileUse = tuple[FileAccess, str]
 READS: Final = frozenset((FileAccess.CHECK, FileAccess.INSPECT, FileAccess.READ))
 CHANGES: Final = frozenset((FileAccess.WRITE, FileAccess.ADD, FileAccess.REMOVE))
 _BY_LETTER: Final = {each.value: each for each in FileAccess}

@@ -1,7 +1,5 @@
 """Atomic file writes: partial content is never visible, however the process exits."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress

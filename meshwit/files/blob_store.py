@@ -5,8 +5,6 @@ beside, then renamed), and two processes that write the same bytes write the sam
 eviction while it is pinned, for an hour after each use, and while a job that may need it is running.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import hashlib
@@ -432,7 +430,7 @@ class FileLinker:
         OSError."""
         try:
             SYSTEM.hard_link(source, name)
-        except (FileExistsError, FileNotFoundError):
+        except FileExistsError, FileNotFoundError:
             raise
         except OSError:
             if may_wait:

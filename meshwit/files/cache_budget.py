@@ -4,8 +4,6 @@ Shares are max-min fair: small stores keep all that they have, and the large one
 can use the whole budget, but streaming a large file through it cannot flush the others.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time
@@ -48,7 +46,7 @@ def read_budget() -> int:
     """Return the configured budget in bytes."""
     try:
         return parse_size((SYSTEM.cache_folder() / _BUDGET_FILE).read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return DEFAULT_BYTES
 
 
@@ -114,5 +112,5 @@ def record_usage(budget: int, sizes: dict[str, int]) -> None:
 def _read_usage() -> _Usage:
     try:
         return msgspec.json.decode((SYSTEM.cache_folder() / _USAGE_FILE).read_bytes(), type=_Usage)
-    except (OSError, ValueError, msgspec.MsgspecError):
+    except OSError, ValueError, msgspec.MsgspecError:
         return _Usage()

@@ -3,8 +3,6 @@
 The size of the cache at that moment is kept in the name of an empty file, which needs no disk space.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import math

@@ -4,8 +4,6 @@ A replacement keeps the style that it finds, so JSON stays valid. It depends on 
 replaced piece by piece equals output that is replaced as a whole.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import locale

@@ -1,7 +1,5 @@
 """Keeps spreadsheets from running the strings of a CSV file as formulas."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ Write `if IS_DEBUGGING: log_debug(...)`, so that the arguments cost nothing othe
 devices, but never a file's content, a command or the value of a variable: it goes into bug reports.
 """
 
-from __future__ import annotations
-
 import os
 from functools import cache
 from typing import TYPE_CHECKING, Final

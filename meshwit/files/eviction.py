@@ -9,8 +9,6 @@ A store lists its entries, and this module decides which to remove:
 `cache_budget` sets the limit. Times are seconds since 1970.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

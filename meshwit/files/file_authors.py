@@ -4,8 +4,6 @@ Jobs are ordered by their starts, not by their writes: a job cannot have seen wh
 files, the writes of scripts and delivered changes all record their author here, and ask before they replace a file.
 """
 
-from __future__ import annotations
-
 import os
 import time
 import zlib

@@ -1,7 +1,5 @@
 """Which names from another device this system can give to a file."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """The stores whose folders cannot be recreated, and are therefore kept for a promised time."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import math

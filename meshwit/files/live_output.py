@@ -4,13 +4,11 @@ Output is pulled by cursor, so it costs nothing unless somebody watches. A task 
 worker process, except that a program has files of its own, which the process announces.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import IO, Annotated, Final, TypeAlias
+from typing import IO, Annotated, Final
 
 import msgspec
 
@@ -26,7 +24,7 @@ ANNOUNCERS: Final[list[Callable[[bytes], None]]] = []
 """A worker process adds the way to pass the encoded `ProgramFiles` to its peer."""
 SCRATCH_FOLDERS: Final[list[Path]] = []
 """A worker process adds its own, which its peer can read, and removes even after a kill."""
-_Offset: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
+type _Offset = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
 
 class ProgramFiles(msgspec.Struct, frozen=True, array_like=True):

@@ -1,7 +1,5 @@
 """Rotating log for a peer that may run for months: two size-limited files, the older with the suffix `.1`."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

@@ -1,7 +1,5 @@
 """The media type of a file, by its name. It is the same on every device."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshwit.blob import SUFFIXES, builtin_media_types

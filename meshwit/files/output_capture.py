@@ -7,8 +7,6 @@ A process that works for a Python caller gives stderr a second file. The output 
 messages: see `meshwit.model.joined_output`.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -3,8 +3,6 @@
 A file without an entry counts as the user's, so a store that cannot be read or written is not an error.
 """
 
-from __future__ import annotations
-
 import enum
 import filecmp
 import io
@@ -14,14 +12,14 @@ import zlib
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 from pathlib import Path
-from typing import BinaryIO, Final, NamedTuple, TypeAlias
+from typing import BinaryIO, Final, NamedTuple
 
 import msgspec
 
 from meshwit.blob import Blob
 from meshwit.files.path_records import PathRecords, read_stamp
 
-_Checksum: TypeAlias = tuple[int, int]
+type _Checksum = tuple[int, int]
 """The size, and the CRC of the first `_CHECKED_BYTES`. Times would not do: backups and sync programs change them."""
 _FORGOTTEN: Final = -1, 0
 _EXPORTED: Final = "exported"
@@ -124,7 +122,7 @@ class FileStore:
         try:
             data = self._records.folder.with_name("written-files.json").read_bytes()
             known = msgspec.json.decode(data, type=dict[str, tuple[int, int]])
-        except (OSError, msgspec.DecodeError, UnicodeDecodeError):
+        except OSError, msgspec.DecodeError, UnicodeDecodeError:
             return {}
         return {path: (size, zlib.crc32(b"%d" % changed)) for path, (size, changed) in known.items()}
 

@@ -4,8 +4,6 @@ They are kept in 256 shards, chosen by the hash of a path. Processes append to a
 entry wins. A store that cannot be read or written is not an error, so a missing record must be the safe answer.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

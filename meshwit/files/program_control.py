@@ -4,18 +4,16 @@ The program's worker process creates two files, named after a key that only its 
 caller's messages to one, and returns the content of the other. Messages state totals, so repeating one is harmless.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path
-from typing import IO, Annotated, Final, TypeAlias
+from typing import IO, Annotated, Final
 
 import msgspec
 
 ATTACHED_PROGRAMS: Final = "programs.attached"
 """The capability of a peer that supports this."""
-ControlKey: TypeAlias = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$", max_length=32)]
+type ControlKey = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$", max_length=32)]
 
 
 class ProgramControl(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -1,20 +1,18 @@
 """The files that a task receives with its item, and the form in which its write goes back."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re
 import shutil
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from meshwit.blob import Blob
 from meshwit.files.file_names import is_valid_name
 from meshwit.system import SYSTEM
 
-SentFile: TypeAlias = bytes | Blob | tuple[str, str]
+type SentFile = bytes | Blob | tuple[str, str]
 """A small file, a large one, or the name and message of the error that reading it raised."""
 DEFERRED_WRITE: Final = "\0write"
 """Begins the result `(DEFERRED_WRITE, value, arguments)` of a task whose write the leader performs."""

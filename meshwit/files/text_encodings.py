@@ -4,8 +4,6 @@ Nothing is guessed: if no stated encoding fits, the error names the line and a f
 encodings; bytes invalid in the first are then decoded with the second.
 """
 
-from __future__ import annotations
-
 import codecs
 
 from meshwit.lazy import lazy_pattern
@@ -101,7 +99,7 @@ def _codec_name(encoding: str) -> str:
     try:
         " ".encode(encoding)
         return codecs.lookup(encoding).name
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         raise ValueError(
             f'"{encoding}" is not a text encoding: choose from "utf-8", "windows-1252", "latin-1", "utf-16" and others'
         ) from None

@@ -1,7 +1,5 @@
 """Unpack a remote caller's modules once for all local worker processes."""
 
-from __future__ import annotations
-
 import os
 import uuid
 from collections.abc import Sequence

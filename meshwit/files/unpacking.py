@@ -1,7 +1,5 @@
 """Unpack an archive atomically into a folder shared by several processes."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import tempfile

@@ -4,8 +4,6 @@ Small meshes compare everything in one datagram, large ones a range of ids at a 
 with the mesh. A new member, or one that was dead, compares everything over the link.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshwit.gossip.failure_detector import FailureDetector

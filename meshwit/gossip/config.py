@@ -1,7 +1,5 @@
 """Settings of gossip, each with its unit and the effect of a value that is too low or too high."""
 
-from __future__ import annotations
-
 import math
 
 import msgspec

@@ -1,9 +1,6 @@
 """Effects of the gossip core: returned from every call, and performed by the shell in order."""
 
-from __future__ import annotations
-
 from enum import IntEnum
-from typing import TypeAlias
 
 import msgspec
 
@@ -96,7 +93,7 @@ class Misbehaved(msgspec.Struct, frozen=True):
     why: str
 
 
-Effect: TypeAlias = (
+type Effect = (
     SendGossip
     | Connect
     | MemberJoined

@@ -10,8 +10,6 @@ ALIVE. Only a member raises its own incarnation. These rules are ours, beyond SW
 - A closed connection followed by a refused one means death at once.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

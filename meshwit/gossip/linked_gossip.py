@@ -4,8 +4,6 @@ Jobs need that at both ends of a link: for capabilities, for ownership, and to d
 proved the peer's membership, and its records are verified like all others.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from functools import cached_property
 from typing import Final

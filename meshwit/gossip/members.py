@@ -5,8 +5,6 @@ neighbours share), and the ids with the smallest product with a secret number of
 since ids are hashes). Linked peers stay in view.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from enum import IntEnum
 from typing import Final

@@ -4,10 +4,8 @@ All messages but the smallest carry news: claims (the state of a member), record
 version of a record exists, so that a peer without it can request it). The decoder checks the limits of each field.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Annotated, Final, TypeAlias, cast
+from typing import Annotated, Final, cast
 
 import msgspec
 
@@ -16,10 +14,10 @@ from meshwit.model.signed_records import RECORD_BYTES_MAX, TOPIC_LENGTH_MAX, Rec
 
 NUMBER_MAX: Final = 2**62
 ITEMS_MAX: Final = 8192
-RawId: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
-Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=NUMBER_MAX)]
-Topic: TypeAlias = Annotated[str, msgspec.Meta(max_length=TOPIC_LENGTH_MAX)]
-Hash: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=8)]
+type RawId = Annotated[bytes, msgspec.Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
+type Number = Annotated[int, msgspec.Meta(ge=0, le=NUMBER_MAX)]
+type Topic = Annotated[str, msgspec.Meta(max_length=TOPIC_LENGTH_MAX)]
+type Hash = Annotated[bytes, msgspec.Meta(max_length=8)]
 
 
 class MemberClaim(msgspec.Struct, array_like=True, frozen=True):
@@ -51,9 +49,9 @@ class VersionNote(msgspec.Struct, array_like=True, frozen=True):
     version: Number
 
 
-Claims: TypeAlias = Annotated[list[MemberClaim], msgspec.Meta(max_length=ITEMS_MAX)]
-Records: TypeAlias = Annotated[list[GossipRecord], msgspec.Meta(max_length=ITEMS_MAX)]
-Notes: TypeAlias = Annotated[list[VersionNote], msgspec.Meta(max_length=ITEMS_MAX)]
+type Claims = Annotated[list[MemberClaim], msgspec.Meta(max_length=ITEMS_MAX)]
+type Records = Annotated[list[GossipRecord], msgspec.Meta(max_length=ITEMS_MAX)]
+type Notes = Annotated[list[VersionNote], msgspec.Meta(max_length=ITEMS_MAX)]
 
 
 class Ping(msgspec.Struct, array_like=True, frozen=True, tag=1):
@@ -133,7 +131,7 @@ class WantRecords(msgspec.Struct, array_like=True, frozen=True, tag=7):
     items: Annotated[list[tuple[RawId, Topic]], msgspec.Meta(max_length=2048)]
 
 
-Message: TypeAlias = Ping | Ack | PingReq | Nack | News | Digest | WantRecords
+type Message = Ping | Ack | PingReq | Nack | News | Digest | WantRecords
 
 _encoder: Final = msgspec.msgpack.Encoder()
 _decoder: Final[msgspec.msgpack.Decoder[Message]] = msgspec.msgpack.Decoder(Message)

@@ -1,9 +1,7 @@
 """Builds messages: adds news to pings and answers, and pushes news that cannot wait for them."""
 
-from __future__ import annotations
-
 import math
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit.gossip.members import KnownMember
 from meshwit.gossip.messages import Ack, GossipRecord, MemberClaim, News, Ping, PingReq, VersionNote
@@ -14,7 +12,7 @@ from meshwit.model.ids import PeerId
 
 HEAD_BYTES: Final = 48
 """Largest size of a message without its news."""
-Digests: TypeAlias = tuple[bytes, bytes]
+type Digests = tuple[bytes, bytes]
 """Digests of the records held of a member, and of the shared records."""
 QUIET_TRANSMITS: Final = 2
 """Transmissions of an item that only travels on probes, in a small mesh."""

@@ -10,8 +10,6 @@ answers a ping. Requests to helpers have a sequence number of their own, since t
 Sources: SWIM (Das, Gupta, Motivala 2002), Lifeguard (Dadgar, Phillips, Currey 2018).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

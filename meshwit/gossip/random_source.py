@@ -1,11 +1,7 @@
 """The random number interface injected into the core; simulations pass a seeded source."""
 
-from __future__ import annotations
-
 from collections.abc import MutableSequence, Sequence
-from typing import Any, Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Protocol
 
 
 class RandomSource(Protocol):
@@ -17,10 +13,10 @@ class RandomSource(Protocol):
     def randrange(self, stop: int, /) -> int:
         """An integer in [0, `stop`)."""
 
-    def choice(self, seq: Sequence[T], /) -> T:
+    def choice[T](self, seq: Sequence[T], /) -> T:
         """One element."""
 
-    def sample(self, population: Sequence[T], k: int) -> list[T]:
+    def sample[T](self, population: Sequence[T], k: int) -> list[T]:
         """`k` different elements."""
 
     def shuffle(self, x: MutableSequence[Any]) -> None:

@@ -4,8 +4,6 @@ Requests and responses can be lost like any datagram. Peers that announce the sa
 holders. After a limited number of tries a request is dropped, and anti-entropy finds the record.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshwit.gossip.messages import WantRecords, raw_of

@@ -5,8 +5,6 @@ Topics of one peer are stored for members in view. Shared topics (`mesh:`, `expe
 with the owner's `member` record, which others need to judge them.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from typing import Final

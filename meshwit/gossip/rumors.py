@@ -6,9 +6,7 @@ An item is never sent to a peer that it came from. If it arrives again, that cou
 that wait for probes: if it always counted, a few percent of a mesh would miss the news.
 """
 
-from __future__ import annotations
-
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit.gossip.messages import GossipRecord, MemberClaim, VersionNote, encode
 from meshwit.model.ids import PeerId
@@ -17,8 +15,8 @@ SCAN_MAX: Final = 64
 KNOWN_MAX: Final = 64
 ITEMS_MAX: Final = 8192
 
-Key: TypeAlias = tuple[str, str]
-Body: TypeAlias = MemberClaim | GossipRecord | VersionNote
+type Key = tuple[str, str]
+type Body = MemberClaim | GossipRecord | VersionNote
 
 
 class Item:

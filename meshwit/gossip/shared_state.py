@@ -1,7 +1,5 @@
 """State shared by the parts of the gossip core: member table, news, timers, and the effects of the current call."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -9,8 +9,6 @@ Invariants (`check`): the pools agree with the states; every suspect has a suspi
 a member are its own; nothing exceeds its limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Final, assert_never

@@ -1,8 +1,6 @@
 """Timers of the gossip core: a heap of (time, order, kind, key). A timer that is no longer needed is ignored when it
 fires."""
 
-from __future__ import annotations
-
 import heapq
 from enum import IntEnum
 

@@ -1,7 +1,5 @@
 """Format a job's arguments so a user can rerun it. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Format vectors and matrices in full, for files and JSON. Their usual text is rounded or truncated."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshwit.lang.value_text import TEXT_CHARS_MAX, text_of

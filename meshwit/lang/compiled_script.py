@@ -9,11 +9,9 @@ replays.
 Nodes form a tree, so the garbage collector need not track them; a long script has a million.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cached_property
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -248,7 +246,7 @@ class Temporary(msgspec.Struct, frozen=True, gc=False):
     type: str
 
 
-Expression: TypeAlias = (
+type Expression = (
     Constant
     | Temporary
     | CallSeed
@@ -283,7 +281,7 @@ class Perform(msgspec.Struct, frozen=True, gc=False):
     span: Span
 
 
-Statement: TypeAlias = Store | Perform
+type Statement = Store | Perform
 
 
 class Block(msgspec.Struct, frozen=True, gc=False):

@@ -6,11 +6,9 @@ recorded results. Failed operations are thrown into the generator as `Failed`; `
 through.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Generator, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -179,7 +177,7 @@ class Leave(msgspec.Struct, frozen=True):
     values: tuple[Any, ...]
 
 
-Operation: TypeAlias = (
+Operation = (
     Evaluate | Run | RunAll | RunStatements | Apply | ApplyEach | Spread | Sleep | Text | Emit | Warn | Fail | Leave
 )
-Control: TypeAlias = Generator[Operation, Any, Any]
+Control = Generator[Operation, Any, Any]

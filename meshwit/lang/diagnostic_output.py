@@ -1,7 +1,5 @@
 """Render diagnostics as text with the source line underlined, or as plain dictionaries."""
 
-from __future__ import annotations
-
 import unicodedata
 from typing import Any
 

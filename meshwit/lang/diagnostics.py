@@ -4,8 +4,6 @@ Codes: WIT1xx syntax, WIT2xx names, WIT3xx types and values, WIT4xx structure, W
 code never changes meaning; `CODES` lists them and `docs/reference/diagnostics.md` explains each.
 """
 
-from __future__ import annotations
-
 import enum
 
 import msgspec

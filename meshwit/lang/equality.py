@@ -4,8 +4,6 @@ An array can effectively contain itself (`a = [a, a]`, sixty times): small in me
 that were found equal are not compared again.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshwit.lang.value_text import NESTING_MAX

@@ -1,7 +1,5 @@
 """Format activity exceptions consistently, wherever the activity runs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 SELF_EXPLAINING: Final = {

@@ -4,8 +4,6 @@ An ended job is full of cycles, and by then in the oldest generation. Python alo
 spreads over ever more pages, which a late collection can no longer return to the system.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from typing import Final

@@ -1,7 +1,5 @@
 """Limits that keep a script from hanging or exhausting the peer that leads it."""
 
-from __future__ import annotations
-
 import sys
 
 import msgspec

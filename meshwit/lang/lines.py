@@ -1,7 +1,5 @@
 """A line index for source text, built once for all lookups."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 
 

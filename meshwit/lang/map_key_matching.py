@@ -4,8 +4,6 @@ Keys in brackets are strings and match exactly: `map["name"]`, `Map([word, 1])`.
 case.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any

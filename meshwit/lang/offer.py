@@ -4,8 +4,6 @@ The language never sees a controller class. An offer includes the activities who
 other devices may run them; `missing` then says what to install.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -1,8 +1,6 @@
 """Binds values to the parameters of a job: matches them by position and name, converts them, and reports all errors
 together."""
 
-from __future__ import annotations
-
 import datetime
 import difflib
 from collections.abc import Mapping, Sequence

@@ -8,8 +8,6 @@
 Values are type-checked when bound. All functions raise ValueError.
 """
 
-from __future__ import annotations
-
 import decimal
 import json
 import math

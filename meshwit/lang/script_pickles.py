@@ -4,8 +4,6 @@ The compiled form refers to hundreds of internal names, which change between rel
 library and the public API of the first release, so that peers of every release can load it.
 """
 
-from __future__ import annotations
-
 import operator
 import pkgutil
 from collections.abc import Callable, Mapping

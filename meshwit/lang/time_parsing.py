@@ -1,7 +1,5 @@
 """Parses time spans in script syntax, and recognizes the names of months."""
 
-from __future__ import annotations
-
 import datetime
 import re
 from typing import Final

@@ -5,8 +5,6 @@ A value is a plain Python object. The checker knows its script type, and values 
 lost. `literal` also takes the written forms: numbers, strings such as `"2025/07/18"`, arrays.
 """
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import uuid

@@ -4,8 +4,6 @@ numpy and pandas are recognized without importing them, since a value of theirs 
 has no counterpart stays as it is, so that the declared type or the codec can refuse it by name.
 """
 
-from __future__ import annotations
-
 import copy
 import datetime
 import io

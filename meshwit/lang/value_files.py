@@ -1,7 +1,5 @@
 """Locate the files within a value, and name them by position."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence

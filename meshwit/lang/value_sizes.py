@@ -1,7 +1,5 @@
 """Value sizes for job limits: collections and strings in items, arrays in bytes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 

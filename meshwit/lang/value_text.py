@@ -4,12 +4,10 @@ Nested arrays (`a = [a, a]`, sixty times) can be small in memory but huge as tex
 with a limit.
 """
 
-from __future__ import annotations
-
 import datetime
 import decimal
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, NamedTuple, Protocol
 
 from meshwit.blob import Blob
 from meshwit.model.lazy_values import LazyValue
@@ -48,7 +46,7 @@ class FormatsValues(Protocol):
         ...
 
 
-TextOf: TypeAlias = Callable[[Any], str]
+type TextOf = Callable[[Any], str]
 """Formats values whose script type cannot be inferred from their Python class."""
 
 TYPES_OF_RECORDS: dict[type, FormatsValues] = {}

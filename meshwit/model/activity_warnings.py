@@ -4,8 +4,6 @@ A warning states a fact: data was dropped, changed or overwritten. The caller of
 process for its tasks, the interpreter for inline calls. `reporting.warning_groups` groups them by code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

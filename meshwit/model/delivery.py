@@ -1,7 +1,5 @@
 """What a job takes along when it leaves its submitter, and where its results belong."""
 
-from __future__ import annotations
-
 import enum
 from typing import NamedTuple
 

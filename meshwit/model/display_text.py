@@ -1,7 +1,5 @@
 """Prepare strings from scripts, activities and other peers for display."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 DEVICES_NAMED_MAX = 8

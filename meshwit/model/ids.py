@@ -4,8 +4,6 @@ An id is 20 bytes of SHA-256 over an Ed25519 public key, written as 32 letters a
 the length of a Kademlia node id, and serves as one.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

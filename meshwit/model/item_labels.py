@@ -1,7 +1,5 @@
 """A short text for the input of an item. It takes constant time, and runs no code of the value's class."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import islice
 from pathlib import PurePath

@@ -1,7 +1,5 @@
 """The options that a user gives for any kind of job, and the ticket that travels with the job."""
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 import msgspec

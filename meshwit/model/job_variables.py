@@ -1,7 +1,5 @@
 """Pass a command's environment to its job: unchanged on this device, and without its tools' paths on others."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

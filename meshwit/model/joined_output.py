@@ -4,8 +4,6 @@ Only tasks of a program that sets `CallerContext.separate_stderr` have a stderr 
 they never receive one.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 _SWITCH: Final = "\ufdd0"

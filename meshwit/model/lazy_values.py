@@ -3,8 +3,6 @@
 A lazy value holds no files. It may be a whole variable, result or argument, but never part of an ordinary value.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterator, Sequence
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The terms on which a device is lent, and the balances with other meshes, as the HTTP API presents them."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """Lists of numbers as users type them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 NUMBERS_MAX: Final = 2**21

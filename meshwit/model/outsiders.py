@@ -1,7 +1,5 @@
 """Devices of other meshes that lend or borrow, and what they offer."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

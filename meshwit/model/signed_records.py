@@ -4,8 +4,6 @@ The signature ties a record to its owner, whose id is the hash of the key in the
 A record is replaced only by one with the same owner and topic and a higher version.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Final, Protocol
 

@@ -1,7 +1,5 @@
 """Parse and format sizes: `8GiB`, `500 MB`."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Final
 

@@ -1,10 +1,8 @@
 """Where the time of a job went, and the sentences that say so."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import msgspec
 
@@ -12,7 +10,7 @@ from meshwit.model.display_text import one_line
 from meshwit.model.durations import format_duration
 
 SECONDS_MAX: Final = 1e12
-Seconds: TypeAlias = Annotated[float, msgspec.Meta(ge=0, le=SECONDS_MAX)]
+type Seconds = Annotated[float, msgspec.Meta(ge=0, le=SECONDS_MAX)]
 SUMMARY_MIN_S: Final = 2.0
 """A shorter job gets no summary, since its figures would be mostly noise."""
 LOSS_SHARE_MIN: Final = 0.05

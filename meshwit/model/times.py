@@ -1,7 +1,5 @@
 """Parse the dates, times, weekdays and weekly periods in options."""
 
-from __future__ import annotations
-
 import re
 from datetime import date, datetime, time
 from typing import Final
@@ -49,7 +47,7 @@ def parse_time(text: str, local_zone: str) -> tuple[date | None, time, str]:
             local = datetime.fromisoformat(f"{day}T{clock}{offset}").astimezone(parse_zone(local_zone))
             return local.date(), local.time(), local_zone
         return parse_date(day) if day else None, time.fromisoformat(clock), zone or local_zone
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise invalid from None
 
 
@@ -57,7 +55,7 @@ def parse_zone(name: str) -> ZoneInfo:
     """The zone of `Europe/Berlin`. Raises ValueError."""
     try:
         return ZoneInfo(name)
-    except (LookupError, ValueError, OSError):
+    except LookupError, ValueError, OSError:
         problem = f"`{name}` is not a time zone" if name else "the time zone of this device is unknown"
         raise ValueError(f"{problem}: name one as in '22:00 Europe/Berlin'") from None
 

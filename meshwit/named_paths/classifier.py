@@ -1,7 +1,5 @@
 """Decides whether a string names a path, and where that is. The rules are the same for every language."""
 
-from __future__ import annotations
-
 import enum
 import os
 import posixpath

@@ -3,8 +3,6 @@
 The shell functions and small shell scripts that it calls count as part of it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

@@ -1,7 +1,5 @@
 """Finds the files and folders that the items of a map, its function, or the source of a script name."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import glob

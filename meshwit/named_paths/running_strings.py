@@ -4,8 +4,6 @@
 lists all its strings.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import gc
@@ -181,7 +179,7 @@ def _path_literals(file: str) -> bytes:
     """The strings in a module's code that may be parts of paths, one per line."""
     try:
         nodes = list(ast.walk(parse_strictly(Path(file).read_bytes())))
-    except (OSError, SyntaxError, ValueError, RecursionError):
+    except OSError, SyntaxError, ValueError, RecursionError:
         return b""
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     values = (node.value for node in nodes if isinstance(node, ast.Constant) and node not in docstrings)

@@ -1,7 +1,5 @@
 """Finds what a job of a script names. It reads the compiled form, so comments and escapes mean what they should."""
 
-from __future__ import annotations
-
 import glob
 import re
 from collections.abc import Iterable, Iterator, Sequence

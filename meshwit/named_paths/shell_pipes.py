@@ -1,7 +1,5 @@
 """Finds the pipes in shell code. Elsewhere `|` is text, or means "or"."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

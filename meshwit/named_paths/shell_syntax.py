@@ -1,7 +1,5 @@
 """Just enough of the POSIX shell's syntax to quote a value anywhere in a command, and to list a command's words."""
 
-from __future__ import annotations
-
 import glob
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Knows where a tool takes a path as text. There it must keep its spelling, since nothing could restore that later."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

@@ -5,8 +5,6 @@ listener. `mesh.member_contact` handles member contact and `jobs.job_requests` h
 them to membership, the directory, benchmarks and the owner.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

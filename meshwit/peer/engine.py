@@ -4,8 +4,6 @@ Shell.
 Runs on an asyncio loop; nothing here blocks. A peer that is in no mesh has the same engine, with `NoMesh`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -4,8 +4,6 @@ Cores make the decisions: who is a member (`trust`), who is alive (`gossip`), wh
 to publish the load (`load_reports`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

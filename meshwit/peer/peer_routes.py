@@ -1,7 +1,5 @@
 """Routes to linked peers: messages about jobs, blobs, and memory shared within a device. Shell."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path

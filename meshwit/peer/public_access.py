@@ -1,7 +1,5 @@
 """Apply the owner's network options, and report how this peer is reached. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -4,8 +4,6 @@ A part that cannot start ends the peer with a message. Parts that the mesh can d
 leave a finding for `meshwit doctor`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

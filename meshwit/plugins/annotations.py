@@ -5,14 +5,12 @@ the registry sees the name of the script type. Plain Python types work too: `int
 type of its own a controller writes `Frame = Annotated[FrameValue, Script("Frame")]`.
 """
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import types
 import uuid
 from collections.abc import Sequence
-from typing import Annotated, Any, TypeAlias, Union, get_args, get_origin
+from typing import Annotated, Any, TypeAliasType, Union, get_args, get_origin
 
 import msgspec
 
@@ -92,7 +90,7 @@ _PARAMETERS: dict[object, str] = {
 # A result of `int` is an Int, so that `Int:n = F();` works; a parameter of `int` is a Long, so that it takes any.
 _RESULTS = _PARAMETERS | {int: "Int", bytes: "Blob"}
 
-Annotation: TypeAlias = Any
+Annotation = Any
 
 
 def read_annotation(annotation: Annotation, *, result: bool = False) -> Script | Takes | None:
@@ -103,6 +101,8 @@ def read_annotation(annotation: Annotation, *, result: bool = False) -> Script |
     """
     if annotation is None or annotation is type(None):
         return None
+    if isinstance(annotation, TypeAliasType):
+        return read_annotation(annotation.__value__, result=result)
     origin: Any = get_origin(annotation)
     arguments = get_args(annotation)
     if origin is Annotated:

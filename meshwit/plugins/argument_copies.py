@@ -4,8 +4,6 @@ A script's values are immutable, so the leader and the tasks of a worker process
 dicts and arrays are not, so code that meshwit does not ship gets copies. `plugins.array_copies` makes those of arrays.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses
@@ -14,7 +12,7 @@ import weakref
 from collections.abc import Callable, Container, Iterable, Sequence
 from functools import wraps
 from itertools import chain, repeat
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -32,7 +30,7 @@ from meshwit.lang.value_conversion import (
 from meshwit.plugins.array_copies import copy_array
 from meshwit.plugins.controller import Implementation
 
-_Function: TypeAlias = Callable[..., Any]
+type _Function = Callable[..., Any]
 
 _REMEMBERED_ITEMS_MIN: Final = 32
 """Remembering smaller collections would take more memory than they do."""

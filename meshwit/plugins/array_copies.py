@@ -7,8 +7,6 @@ Filling a new mapping takes about as long as reading the array, so the next call
 has written to it or still refers to it. Only Linux can tell the former.
 """
 
-from __future__ import annotations
-
 import mmap
 import weakref
 from functools import cache

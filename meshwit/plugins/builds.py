@@ -5,8 +5,6 @@ count: metadata, bytecode, commands, and the line ends of text files. Native cod
 release, so it is compared only among installations for the same platform.
 """
 
-from __future__ import annotations
-
 import contextlib
 import csv
 import hashlib
@@ -141,7 +139,7 @@ def _list_importable(package: str) -> Iterator[tuple[str, str]]:
     """The names and paths of the files where a top-level package or module is found, without importing it."""
     try:
         spec = util.find_spec(package) if package.isidentifier() else None
-    except (ImportError, ValueError):
+    except ImportError, ValueError:
         return
     if spec is not None and spec.submodule_search_locations is None and spec.origin:
         yield os.path.basename(spec.origin), spec.origin
@@ -174,7 +172,7 @@ def _read_file(name: str, path: str, status: os.stat_result) -> PackageFile:
 def _load_digests(cache: Path) -> list[PackageFile]:
     try:
         return msgspec.msgpack.decode(cache.read_bytes(), type=list[PackageFile])
-    except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+    except OSError, msgspec.MsgspecError, UnicodeDecodeError:
         return []
 
 

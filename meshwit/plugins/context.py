@@ -1,7 +1,5 @@
 """The access that an activity has to the device it runs on, besides its arguments."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil
@@ -191,7 +189,7 @@ class Context:
                 found = os.lstat(name := name + os.sep + part)
                 if stat.S_ISLNK(found.st_mode) or getattr(found, "st_reparse_tag", False):
                     return None
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         may_be_unsent = self.stand_in is not None and not found.st_size
         is_recent = self.start is not None and 1000 * max(found.st_mtime, found.st_ctime) >= self.start.at_ms

@@ -12,11 +12,9 @@ adds `Primes.Count` to every script. Types come from the annotations, the docume
 A name declared twice in one controller makes two forms of one activity.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, ClassVar, TypeVar, overload
+from typing import Any, ClassVar, overload
 
 import msgspec
 
@@ -29,8 +27,6 @@ from meshwit.plugins.annotations import Script, Takes, read_annotation
 from meshwit.plugins.context import Context
 from meshwit.plugins.requires import expressions_of, join_expressions
 from meshwit.requirements.resources import NamedResources, parse_resources
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 class Declared(msgspec.Struct, frozen=True):
@@ -49,9 +45,9 @@ class Declared(msgspec.Struct, frozen=True):
 
 
 @overload
-def activity(function: F, /) -> F: ...
+def activity[F: Callable[..., Any]](function: F, /) -> F: ...
 @overload
-def activity(
+def activity[F: Callable[..., Any]](
     *,
     name: str = "",
     aliases: tuple[str, ...] = (),
@@ -128,7 +124,7 @@ def activity(function: Any = None, /, **options: Any) -> Any:
                 caller gets unconverted.
     """
 
-    def note(method: F) -> F:
+    def note[F: Callable[..., Any]](method: F) -> F:
         given = dict(options)
         keys = "name", "aliases", "operator", "work", "benchmark", "prepare", "copy_arguments", "calls_function"
         own = {key: given.pop(key) for key in keys if key in given}
@@ -138,7 +134,9 @@ def activity(function: Any = None, /, **options: Any) -> Any:
     return note if function is None else note(function)
 
 
-def composite(*, name: str = "", aliases: tuple[str, ...] = (), **properties: Any) -> Callable[[F], F]:
+def composite[F: Callable[..., Any]](
+    *, name: str = "", aliases: tuple[str, ...] = (), **properties: Any
+) -> Callable[[F], F]:
     """Makes a generator method a control activity, which yields `meshwit.lang.control` operations.
 
     Args:
@@ -154,7 +152,7 @@ def composite(*, name: str = "", aliases: tuple[str, ...] = (), **properties: An
     return note
 
 
-def clause(*, name: str = "") -> Callable[[F], F]:
+def clause[F: Callable[..., Any]](*, name: str = "") -> Callable[[F], F]:
     """Makes a method the signature of a clause such as `Else`, which the composite before it runs."""
 
     def note(method: F) -> F:
@@ -364,14 +362,10 @@ def read_form(method: Callable[..., Any], note: Declared) -> tuple[Form, int | N
 
 
 def _signature(method: Callable[..., Any]) -> tuple[inspect.Signature, dict[str, Any]]:
-    """The signature and its evaluated annotations. Most are names, which need no compiling. Raises NameError."""
-    names = getattr(inspect.unwrap(method), "__globals__", {})
-    signature = inspect.signature(method, eval_str=not names)
+    """The signature and its evaluated annotations. Raises NameError."""
+    signature = inspect.signature(method, eval_str=True)
     hints = {name: one.annotation for name, one in signature.parameters.items()}
     hints["return"] = signature.return_annotation
-    for name, hint in hints.items():
-        if isinstance(hint, str):
-            hints[name] = names[hint] if hint in names else eval(hint, names)
     return signature, hints
 
 

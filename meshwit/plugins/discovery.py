@@ -7,8 +7,6 @@ A broken third-party controller is disabled with a warning, which affects only i
 name, the one installed later is disabled.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import os
@@ -76,7 +74,7 @@ def _references(points: Iterable[EntryPoint]) -> dict[str, str]:
 def _installed_at(point: EntryPoint) -> float:
     try:
         return os.stat(vars(point.dist)["_path"]).st_mtime  # the folder that the installer made for the distribution
-    except (OSError, TypeError, KeyError):
+    except OSError, TypeError, KeyError:
         return math.inf
 
 

@@ -5,8 +5,6 @@ elsewhere, read it into a blob, which travels. A relative path starts at the fir
 relative to it, with `/` between their parts, on every system. Links are followed, but never out of the folders.
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 import re

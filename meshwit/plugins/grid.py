@@ -1,7 +1,5 @@
 """The Grid controller: runs one call over many items, on all eligible peers."""
 
-from __future__ import annotations
-
 from meshwit.lang import control
 from meshwit.lang.control import Control
 from meshwit.lang.hints.controller_hints import Hints

@@ -4,8 +4,6 @@ This module answers to the name `meshwit.lang.program`, which such a pickle impo
 pickle has to load too, but is then discarded. So its nodes, and the functions that no longer exist, get a placeholder.
 """
 
-from __future__ import annotations
-
 import pkgutil
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The Math and Random controllers: common numeric functions, and random numbers that are reproducible across runs."""
 
-from __future__ import annotations
-
 import decimal
 import math
 import random
@@ -269,7 +267,7 @@ def _call_in_domain(name: str, compute: Callable[..., float], *values: float) ->
         return compute(*values)
     except OverflowError:
         raise ValueError(f"Math.{name}({given}) is too large for a Double") from None
-    except (ValueError, ZeroDivisionError):
+    except ValueError, ZeroDivisionError:
         raise ValueError(f"Math.{name}({given}) is not defined") from None
 
 

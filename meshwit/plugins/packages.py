@@ -4,8 +4,6 @@ A package may be replaced or edited while a peer runs. The peer keeps its import
 import different code, so both compare what is installed with what the peer found at startup.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import re

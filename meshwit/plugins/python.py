@@ -9,8 +9,6 @@ A package covers only the functions it defines. Names that reach another package
 functions do: one in `numpy.testing` executes any string.
 """
 
-from __future__ import annotations
-
 import importlib
 import math
 from collections.abc import Callable, Iterable, Sequence

@@ -4,8 +4,6 @@ Each name has one owner. If two controllers claim it, building the registry fail
 only the script that uses it. The registry of installed controllers instead skips and reports faulty ones.
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence

@@ -8,21 +8,18 @@ They can be combined, in any order among themselves and around `@activity`. On a
 activities that run on workers. `meshwit.requirements.expressions` describes the expressions.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from meshwit.model.sizes import parse_size
 from meshwit.requirements.expressions import all_of, is_name, parse_requirement
 from meshwit.requirements.installed_programs import PROGRAM
 
-T = TypeVar("T", bound=Callable[..., Any])  # a class is one too
 _OS_NAMES = ("linux", "windows", "macos", "android")
 
 
-def requires(expression: str) -> Callable[[T], T]:
+def requires[T: Callable[..., Any]](expression: str) -> Callable[[T], T]:
     """Adds a condition, `"gpu.cuda and site == 'berlin'"`. It is parsed when the controller is read."""
     if not isinstance(expression, str):
         raise TypeError(f"@requires takes an expression in quotes, not {expression!r}")
@@ -34,17 +31,19 @@ def requires(expression: str) -> Callable[[T], T]:
     return note
 
 
-def requires_cpu(min_logical_cores: int) -> Callable[[T], T]:
+def requires_cpu[T: Callable[..., Any]](min_logical_cores: int) -> Callable[[T], T]:
     """Require a minimum number of logical cores available to the peer. Raises ValueError."""
     return requires(f"cpu.cores >= {_check_positive(min_logical_cores, 'min_logical_cores')}")
 
 
-def requires_memory(min: str | int) -> Callable[[T], T]:
+def requires_memory[T: Callable[..., Any]](min: str | int) -> Callable[[T], T]:
     """Require a minimum amount of memory available to the peer: `"8GiB"`, or bytes. Raises ValueError."""
     return requires(f"memory >= {_size(min)}")
 
 
-def requires_gpu(min_vram: str | int | None = None, features: Sequence[str] = ()) -> Callable[[T], T]:
+def requires_gpu[T: Callable[..., Any]](
+    min_vram: str | int | None = None, features: Sequence[str] = ()
+) -> Callable[[T], T]:
     """Requires a GPU.
 
     Args:
@@ -64,7 +63,7 @@ def requires_gpu(min_vram: str | int | None = None, features: Sequence[str] = ()
     return requires(" and ".join(conditions))
 
 
-def requires_program(*names: str) -> Callable[[T], T]:
+def requires_program[T: Callable[..., Any]](*names: str) -> Callable[[T], T]:
     """Requires installed programs, by the names of their commands: `"ffmpeg"`. `Context.run` runs them.
 
     Raises:
@@ -81,7 +80,7 @@ def programs_in(requirement: str) -> list[str]:
     return re.findall(rf"\b{re.escape(PROGRAM)}([\w+.-]+)", requirement)
 
 
-def requires_os(*names: str) -> Callable[[T], T]:
+def requires_os[T: Callable[..., Any]](*names: str) -> Callable[[T], T]:
     """Requires one of these systems: `"linux"`, `"windows"`, `"macos"`, `"android"`. Raises ValueError."""
     unknown = [name for name in names if name not in _OS_NAMES]
     if unknown or not names:

@@ -1,7 +1,5 @@
 """Control flow, time and trace: the composites of the language, as generators of `control` operations."""
 
-from __future__ import annotations
-
 from meshwit.lang import control
 from meshwit.lang.control import Control, Signal
 from meshwit.lang.hints.controller_hints import Hints

@@ -11,12 +11,10 @@ Values are serialized as a list of fields and validated on arrival.
 `StructType` builds such a type from any frozen struct.
 """
 
-from __future__ import annotations
-
 import inspect
 import operator
 from collections.abc import Mapping
-from typing import Any, get_args, get_type_hints
+from typing import Any, TypeAliasType, get_args, get_type_hints
 
 import msgspec
 
@@ -145,7 +143,7 @@ def records_in(annotation: Any) -> dict[str, StructType]:
             assert isinstance(kind, StructType)
             found[kind.name] = kind
             pending += get_type_hints(each, include_extras=True).values()
-        pending += get_args(each)
+        pending += _list_parts(each)
     return found
 
 
@@ -178,7 +176,11 @@ def _normalize_name(name: str) -> str:
 def _record_in(hint: Any) -> StructType | None:
     """The type of the records that an annotation holds, also in a list or beside None."""
     found = TYPES_OF_RECORDS.get(hint) if isinstance(hint, type) else None
-    return found if isinstance(found, StructType) else next(filter(None, map(_record_in, get_args(hint))), None)
+    return found if isinstance(found, StructType) else next(filter(None, map(_record_in, _list_parts(hint))), None)
+
+
+def _list_parts(hint: Any) -> tuple[Any, ...]:
+    return (hint.__value__,) if isinstance(hint, TypeAliasType) else get_args(hint)
 
 
 def _convert(value: object, record: StructType) -> object:

@@ -4,8 +4,6 @@ A package replaces its previous version only if its controllers work here, so a 
 setup.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

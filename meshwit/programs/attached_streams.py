@@ -4,8 +4,6 @@ The program writes to pipes, so a slow reader holds it back, and opening `/dev/s
 Each pipe has a thread, because Windows cannot poll them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

@@ -1,7 +1,5 @@
 """Runs whose caller is away. They get the files of a stand-in, and every device counts as another one."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from functools import cached_property

@@ -3,8 +3,6 @@
 All languages count, since a command can set its own locale. Other encodings than UTF-8 and this process's are missed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

@@ -4,8 +4,6 @@ An exception means that the program never started, so another device may try. On
 part of the reply, and only the caller decides whether the run is repeated.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

@@ -1,7 +1,5 @@
 """When a job of runs stops early, and its exit code. Pure."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Final

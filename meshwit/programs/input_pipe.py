@@ -1,7 +1,5 @@
 """A pipe that supplies a program's stdin. It has a thread, because Windows cannot poll pipes."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import queue

@@ -3,8 +3,6 @@
 It also decides whether a job's runs get such copies at all, from the listing and before anything is copied.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """Finds the caller's locales that this device lacks, and whether a run can do without them."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

@@ -3,11 +3,9 @@
 Paths and commands are bytes, since file names need not be valid Unicode. See `workspace.paths`.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
-from typing import Annotated, Any, Final, TypeAlias, TypeVar
+from typing import Annotated, Any, Final
 
 import msgspec
 
@@ -21,12 +19,11 @@ from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import TaskObservations
 from meshwit.workspace.transient_contents import BundledParts
 
-T = TypeVar("T")
 HOME_VARIABLE: Final = "MESHWIT_RUN_HOME"
 """A secret and the caller's folder in hexadecimal, joined by `:`. Like all such variables, it stays on the device."""
 BEYOND_FOLDER: Final = b".."
 """Among the `files` of a request, this says that its paths are not all plain. Earlier releases refuse that name."""
-Packed: TypeAlias = tuple[bytes, list[Blob]]
+type Packed = tuple[bytes, list[Blob]]
 """An encoded message, and the blobs that the mesh must deliver with it."""
 
 
@@ -259,7 +256,7 @@ def pack(message: RunRequest | RunReply, contents: Iterable[Content | None], sto
     return msgspec.msgpack.encode(message), [each.bind(store) for each in blobs.values()]
 
 
-def unpack(packed: Any, kind: type[T]) -> T:
+def unpack[T](packed: Any, kind: type[T]) -> T:
     """Decode and validate a message from any device. Raises ValueError."""
     try:
         return msgspec.msgpack.decode(packed[0], type=kind)

@@ -4,8 +4,6 @@ A pipeline or a script can hide that failure behind exit code 0. So each such pr
 PATH, which records that it was started.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Waits for the processes that outlive a command's shell, and decides whether killing them would cut work short."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Runs one command in its own process group, without a terminal, and leaves no process behind."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

@@ -1,7 +1,5 @@
 """A job of `meshwit each` that is recorded: what its leader needs to prepare the runs, and what it keeps of them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from functools import cached_property

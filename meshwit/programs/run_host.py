@@ -1,7 +1,5 @@
 """The device of a run, and whether it can run a request."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

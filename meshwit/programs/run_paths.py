@@ -1,7 +1,5 @@
 """Decides which paths the copy of a run gets, however its command spells them."""
 
-from __future__ import annotations
-
 import glob
 import itertools
 import os

@@ -1,7 +1,5 @@
 """The caller's side of runs, before they start: turns a command into a request."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os
@@ -232,7 +230,7 @@ class CallerFolder:
             paths = self._gather(needs, options, FIRST_COURSE, is_plain_only=False)
             snapshot = self._describe(Audience.OTHERS if paths.is_plain else Audience.OWNER)
             view = snapshot.view(paths.paths, paths.patterns, paths.append_only)
-        except (NotPortableError, OSError):
+        except NotPortableError, OSError:
             return [], []
         files = [display_path(path) for path, entry in view.entries.items() if entry.kind is EntryKind.FILE]
         return ([], []) if options.in_place else (files, list(self._variables.select(needs, options.variables)))

@@ -1,7 +1,5 @@
 """Decides which environment variables a run gets: those that its caller sends, and those of its device."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

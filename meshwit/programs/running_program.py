@@ -1,7 +1,5 @@
 """Starts the program of a request, and collects its output, wherever its files come from."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

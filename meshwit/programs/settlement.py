@@ -1,7 +1,5 @@
 """The caller's side of runs, after they end: applies a reply, or says how the run is repeated."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

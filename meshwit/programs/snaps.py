@@ -4,8 +4,6 @@ No snap starts in a view, because its launcher needs privileges. A confined one 
 because it has temporary folders of its own, and may not enter hidden folders.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Parameter studies: ranges of values, and the row of results for a run."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

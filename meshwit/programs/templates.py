@@ -1,7 +1,5 @@
 """Commands with replacement strings such as `{}`, `{2/.}` and `{name}`. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol

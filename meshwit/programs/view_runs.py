@@ -1,7 +1,5 @@
 """The worker's side of a run in a file view. Each worker process keeps one view while runs follow each other."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import errno

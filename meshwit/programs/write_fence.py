@@ -5,8 +5,6 @@ caches, and network drives. Any other write fails, so the run is repeated on the
 mistakes, and is no sandbox.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -14,7 +12,7 @@ import tempfile
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from meshwit.lazy import lazy_module, lazy_pattern
 from meshwit.programs.error_messages import build_pattern
@@ -23,7 +21,6 @@ from meshwit.system.network_mounts import list_network_mounts
 
 _landlock = lazy_module("meshwit.system.sandbox.landlock")
 
-T = TypeVar("T")
 _OF_THE_SYSTEM: Final = ("/tmp", "/var/tmp", "/dev", "/proc", "/sys", "/run/user", "/run/lock", "/var/cache")
 _PLACE_VARIABLE: Final = lazy_pattern(r"TMPDIR|XDG_\w+_(HOME|DIR)|\w+_CACHE(_DIR)?|MESHWIT_HOME|HF_HOME")
 _DENIED_PATH: Final = rb"(?m)^(?=.*%s).*?(?<![\w.])(/[^\s'\"\x80-\xff:]+)"
@@ -40,7 +37,7 @@ class WriteFence:
         self._open_for = ""
         self._writable: tuple[str, list[str]] = "", []
 
-    def call(
+    def call[T](
         self, function: Callable[[], T], job: str, scratch: Path, environment: Mapping[str, str]
     ) -> tuple[T, bool]:
         """Call a function that starts a run. Also returns whether the run was fenced."""

@@ -4,8 +4,6 @@ A blob for each would cost more than sending it again. Reading a call with a bun
 workers of all releases can run it.
 """
 
-from __future__ import annotations
-
 import operator
 import pickle
 import threading

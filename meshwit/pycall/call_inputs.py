@@ -5,11 +5,9 @@ before. Each result carries only the new observations, as the next link of its p
 is a file that items name: it counts only for the calls that name or read it, and stays out of the chain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import cache
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -34,7 +32,7 @@ class CallTrace(msgspec.Struct, frozen=True, array_like=True):
     written: list[bytes] = []
 
 
-InputChains: TypeAlias = dict[str, dict[int, list[CallInput]]]
+type InputChains = dict[str, dict[int, list[CallInput]]]
 """The links of each process, numbered from 1."""
 
 

@@ -5,8 +5,6 @@ they get an empty folder and that device's environment. Devices with the same ow
 except those that describe a device or session or name a local path.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import msgspec

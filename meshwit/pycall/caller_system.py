@@ -1,7 +1,5 @@
 """The conventions of a Python caller's system, which its calls follow on every device; see `worker.conventions`."""
 
-from __future__ import annotations
-
 import locale
 from functools import lru_cache
 from pathlib import Path

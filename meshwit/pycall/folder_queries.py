@@ -3,8 +3,6 @@
 An older peer refuses these queries, so every user of them has a fallback.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os
@@ -14,7 +12,7 @@ import stat
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import msgspec
 
@@ -29,7 +27,7 @@ CLOCK_SLACK_NS: Final = 2 * 10**9
 _UNCHANGED_MAX: Final = 1000
 """A folder with more children does not list its unchanged ones, so the asking device checks those that it has."""
 _OF_TOOLS: Final = re.compile(r"\.(git|hg|svn|jj|meshwit.*)")
-UserFolder: TypeAlias = Literal["", "home", "temporary"]
+type UserFolder = Literal["", "home", "temporary"]
 
 
 class Locate(msgspec.Struct, frozen=True, tag=16):
@@ -57,7 +55,7 @@ class ListRecent(msgspec.Struct, frozen=True, tag=18):
     since_ns: int
 
 
-CallQuery: TypeAlias = Locate | Conclude | ListRecent
+type CallQuery = Locate | Conclude | ListRecent
 
 
 class Location(msgspec.Struct, frozen=True, array_like=True):
@@ -78,7 +76,7 @@ def locate(path: str) -> Location:
     while True:
         try:
             status = os.stat(path)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             if (parent := os.path.dirname(path)) == path:
                 return Location(missing + 1, "")
             path, missing = parent, missing + 1
@@ -133,5 +131,5 @@ def _is_recent(status: os.stat_result, since_ns: int, *, is_hidden: bool) -> boo
 def _boot_time() -> int:
     try:
         return int(_psutil.boot_time())
-    except (OSError, RuntimeError):  # Android and sandboxes hide it
+    except OSError, RuntimeError:  # Android and sandboxes hide it
         return 0

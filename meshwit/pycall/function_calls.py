@@ -4,8 +4,6 @@ Importable objects are sent by name. The rest is sent by value (see `pickling.by
 and classes from `__main__` or a notebook, and anything containing them.
 """
 
-from __future__ import annotations
-
 import copyreg
 import io
 import operator

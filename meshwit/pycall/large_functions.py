@@ -4,8 +4,6 @@ Even that check takes time, as does packing data that keeps changing. If a progr
 it is warned.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import threading

@@ -3,8 +3,6 @@
 Both sides first prove they know the key: without Unix sockets, any local user can connect.
 """
 
-from __future__ import annotations
-
 import hmac
 import os
 import shutil
@@ -13,11 +11,11 @@ import struct
 import tempfile
 from contextlib import suppress
 from types import TracebackType
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit.system import SYSTEM
 
-Address: TypeAlias = str | tuple[str, int]
+type Address = str | tuple[str, int]
 """A Unix socket path, or a local port."""
 _LENGTH: Final = struct.Struct("<I")
 _ROOM: Final = 1 << 16

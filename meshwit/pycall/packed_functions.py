@@ -4,23 +4,20 @@ Packing captures the function's current globals, so it is repacked unless everyt
 immutable: numbers, strings, modules, and other such functions. For large mutable data, see `large_functions`.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from types import FunctionType, ModuleType
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.pycall.pickling.used_names import computes_names, names_in
 
-P = TypeVar("P")
 REMEMBERED_MAX: Final = 64
 _ABSENT: Final = object()
 
 
-class PackedFunctions(Generic[P]):
+class PackedFunctions[P]:
     """Cache of `pack` results for recent functions."""
 
     def __init__(self, pack: Callable[[Callable[..., Any]], P]) -> None:

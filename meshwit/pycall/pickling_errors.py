@@ -1,7 +1,5 @@
 """Identify the unpicklable variable or argument of a call; Python's error names only its type."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future

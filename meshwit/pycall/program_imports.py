@@ -4,8 +4,6 @@ A template imports only what calls need. A program that plots its results must n
 the plotting library. The names in a call's pickle show the need, without loading it.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Iterable
@@ -51,7 +49,7 @@ class ProgramImports(msgspec.Struct, frozen=True):
         """Decode a caller's field. One that is empty or invalid allows no imports."""
         try:
             return msgspec.msgpack.decode(zlib.decompressobj().decompress(packed, _PACKED_BYTES_MAX), type=cls)
-        except (zlib.error, msgspec.MsgspecError):
+        except zlib.error, msgspec.MsgspecError:
             return cls()
 
     def find_packages(self, names: Iterable[str]) -> frozenset[str]:

@@ -1,7 +1,5 @@
 """Choose how a Python call reaches a worker process."""
 
-from __future__ import annotations
-
 import enum
 import importlib
 from collections.abc import Callable
@@ -81,7 +79,7 @@ def import_name(fn: object) -> str:
         found: Any = importlib.import_module(module)
         for part in qualname.split("."):
             found = getattr(found, part)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         found = None
     if found is not fn and found != fn:
         raise TypeError(f"{dotted_name} cannot be imported by that name")

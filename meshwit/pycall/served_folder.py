@@ -4,15 +4,13 @@ A function's paths cannot be predicted, so its process asks for them as it goes:
 contents that its device lacks. When the call returns, its changes are committed unless they conflict.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import uuid
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -93,7 +91,7 @@ class Spell(msgspec.Struct, frozen=True, tag=3):
     system_name: str
 
 
-FolderQuery: TypeAlias = Describe | Read | Commit | Spell
+type FolderQuery = Describe | Read | Commit | Spell
 
 
 class FolderAnswer(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -3,8 +3,6 @@
 Python reports each access, so a call gets exactly what it asks for, without the guards that a program needs.
 """
 
-from __future__ import annotations
-
 import glob
 import os
 import posixpath

@@ -4,8 +4,6 @@ Buffers that repeat or exceed the message size go to the local blob store, where
 with their calls, which is faster. Bytes are compared each time, since the caller may mutate an array between calls.
 """
 
-from __future__ import annotations
-
 import shutil
 import threading
 import zlib

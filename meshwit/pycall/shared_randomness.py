@@ -1,7 +1,5 @@
 """Warn when tasks receive copies of one random generator, since copies produce the same numbers."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import pickle

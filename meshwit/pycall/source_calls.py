@@ -1,7 +1,5 @@
 """Sends a call with the source of its module, so that workers of any release and any version of Python can run it."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Describes borrowed work: the files that it would disclose, and how much of it was verified."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Iterator
 from itertools import islice

@@ -1,7 +1,5 @@
 """Compare a finished job's access log with the disk: results of earlier runs, and inputs that were edited since."""
 
-from __future__ import annotations
-
 import math
 import os
 import time

@@ -1,7 +1,5 @@
 """Builds the one line with which every kind of job ends. Whatever else is known of it belongs to `meshwit explain`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 They are summarized at the end, so users need not watch a job to know what its results lack.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections import Counter, deque

@@ -1,7 +1,5 @@
 """Decides which warnings are shown, while a job runs and in its summary."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

@@ -7,8 +7,6 @@
 Anything not allowed is absent, so it meets no requirement.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Makes the requirements of two jobs comparable, for the run cache."""
 
-from __future__ import annotations
-
 from meshwit.requirements.allowed_functions import RUNS_CODE
 from meshwit.requirements.conditions import Every, Requirement, all_of
 

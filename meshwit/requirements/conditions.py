@@ -3,8 +3,6 @@
 An unknown capability meets no condition; only `not` inverts that.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, ClassVar, Final

@@ -4,8 +4,6 @@ Devices cannot advertise all their programs. So a leader decides the other condi
 remains to the worker, which looks the programs up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterator, Mapping
 from typing import Final
 

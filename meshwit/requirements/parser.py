@@ -1,7 +1,5 @@
 """Recursive descent parser for requirement expressions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import lru_cache

@@ -7,13 +7,11 @@ A device advertises its supply as capabilities, so leaders choose devices by an 
     resource.NAME          units that the owner has declared
 """
 
-from __future__ import annotations
-
 import numbers
 import os
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -26,7 +24,7 @@ _GPU: Final = "gpu"
 _GPU_MEMORY: Final = "gpu.memory"
 _BUILT_IN: Final = frozenset({"cpu", "cores", "memory", "gpu", "gpus"})
 
-NamedResources: TypeAlias = str | Iterable[str] | Mapping[str, int]
+type NamedResources = str | Iterable[str] | Mapping[str, int]
 """`"matlab=2,dongle"`, `["matlab=2", "dongle"]` or `{"matlab": 2, "dongle": 1}`."""
 
 

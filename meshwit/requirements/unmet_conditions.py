@@ -3,8 +3,6 @@
 These messages follow a device name. `Requirement.lacks` describes "this device" instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

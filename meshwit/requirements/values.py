@@ -6,10 +6,8 @@ Values of different types never match. Versions compare at the requested precisi
 Capabilities come from other devices, so nothing here raises on them.
 """
 
-from __future__ import annotations
-
 import re
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -56,7 +54,7 @@ class Truth(msgspec.Struct, frozen=True):
         return "true" if self.value else "false"
 
 
-Value: TypeAlias = Number | Size | Text | Truth
+type Value = Number | Size | Text | Truth
 
 
 def is_true(value: object) -> bool:

@@ -3,8 +3,6 @@
 The proactor loop treats that as an error of the listening socket, and closes it. No public interface changes this.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Any, Final

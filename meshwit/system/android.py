@@ -1,7 +1,5 @@
 """Android, under Termux: Linux without hard links, and with most of `/proc` and `/sys` closed to apps."""
 
-from __future__ import annotations
-
 import errno
 import math
 import os
@@ -134,7 +132,7 @@ def parse_battery_status(output: str) -> Power:
     try:
         status = json.loads(output)
         return Power(charge_of(status["percentage"]), status["plugged"] != "UNPLUGGED")
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return Power(None, None)
 
 

@@ -1,7 +1,5 @@
 """Copies that share their blocks with the original, and the attributes that plain copying loses."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

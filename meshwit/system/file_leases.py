@@ -4,8 +4,6 @@ The kernel stops waiting after `/proc/sys/fs/lease-break-time`, by default 45 s.
 wait, but fails. On other systems no lease is granted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
@@ -13,13 +11,12 @@ import struct
 import sys
 import time
 from collections.abc import Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from meshwit.lazy import lazy_module
 from meshwit.system.disks.descriptors import open_descriptor
 
 _fcntl, _resource = lazy_module("fcntl"), lazy_module("resource")
-T = TypeVar("T")
 _F_SETOWN_EX: Final = 15
 _F_OWNER_TID: Final = 0
 _SPARE_DESCRIPTORS: Final = 512
@@ -33,7 +30,7 @@ def reserve_descriptors(count: int) -> bool:
     try:
         if soft < count + _SPARE_DESCRIPTORS:
             _resource.setrlimit(_resource.RLIMIT_NOFILE, (min(hard, 2 * count + _SPARE_DESCRIPTORS), hard))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return bool(hard >= count + _SPARE_DESCRIPTORS)
 
@@ -64,7 +61,7 @@ def is_open_for_writing(file: os.PathLike[str]) -> bool:
     return False
 
 
-def select_broken(descriptors: Mapping[T, int]) -> list[T]:
+def select_broken[T](descriptors: Mapping[T, int]) -> list[T]:
     """The keys of the leased files that a process has tried to open."""
     fcntl, command, intact = _fcntl.fcntl, _fcntl.F_GETLEASE, _fcntl.F_WRLCK
     return [key for key, descriptor in descriptors.items() if fcntl(descriptor, command) != intact]

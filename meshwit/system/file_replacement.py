@@ -5,19 +5,16 @@ only briefly, so each operation is retried there for about half a second. A viru
 longer, so operations on the results of tasks use `await_release`.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import BinaryIO, Final, TypeVar
+from typing import BinaryIO, Final
 
 from meshwit.system import SYSTEM
 
-T = TypeVar("T")
 HELD_S_MAX: Final = 60.0
 """As long as the package graceful-fs waits for scanners. A file that a person keeps open delays a job by this time."""
 _ROUNDS: Final = 50
@@ -32,7 +29,7 @@ def replace_file(source: Path | str, target: Path) -> None:
     _retry(lambda: os.replace(source, target))
 
 
-def await_release(call: Callable[[], T], *paths: Path) -> T:
+def await_release[T](call: Callable[[], T], *paths: Path) -> T:
     """The result of a call, which is repeated while Windows refuses it and a program holds one of these files."""
     deadline = time.monotonic() + HELD_S_MAX
     while True:
@@ -80,7 +77,7 @@ def open_for_reading(path: Path) -> BinaryIO:
     return _retry(lambda: path.open("rb"))
 
 
-def _retry(call: Callable[[], T]) -> T:
+def _retry[T](call: Callable[[], T]) -> T:
     """The result of the call, repeated while Windows refuses it.
 
     A wait tends to end together with that of a reader that polls, which then has the file open. So each round has

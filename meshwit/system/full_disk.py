@@ -1,7 +1,5 @@
 """Says which disk is full, and what can be removed from it."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

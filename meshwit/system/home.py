@@ -1,7 +1,5 @@
 """Locate the user's configuration folder. The only definition, light enough for every command to import."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator
@@ -53,7 +51,7 @@ def machine_folder(home: Path) -> Path:
     """
     try:
         name, machine_id, disk = (home / MACHINE_FILE).read_text(encoding="utf-8").splitlines()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return home
     if name == (own_name := _machine_name()):
         return home
@@ -68,7 +66,7 @@ def explain_new_identity(folder: Path) -> str:
         return ""
     try:
         owner = (file := folder.parents[1] / MACHINE_FILE).read_text(encoding="utf-8").partition("\n")[0]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     return (
         f"{file.parent} belongs to the machine {owner}, so this one starts as a new device and must join its mesh. "
@@ -109,5 +107,5 @@ def account_name() -> str:
     """The name of this process's user account; `owner` if unavailable."""
     try:
         return getpass.getuser()
-    except (OSError, KeyError, ImportError):
+    except OSError, KeyError, ImportError:
         return "owner"

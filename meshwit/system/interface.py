@@ -2,8 +2,6 @@
 
 # ruff: noqa: B027 - a system without an optional facility inherits a method that does nothing
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

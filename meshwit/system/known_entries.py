@@ -7,8 +7,6 @@ Entries are separated by commas, and may have the wildcards of a shell. That of 
     ffmpeg !-ts_from_file   any options except this one
 """
 
-from __future__ import annotations
-
 import fnmatch
 import os
 import re

@@ -5,8 +5,6 @@ tool, add an entry here and run `python docs/generate_known_tools.py`, which pri
 `known_entries` explains the notation.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshwit.system.known_entries import KnownNames, KnownPaths, KnownTools

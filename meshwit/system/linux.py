@@ -1,7 +1,5 @@
 """Linux, and readers for the files in which its kernel describes the device."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -112,7 +110,7 @@ class Linux(posix.Posix):
         subprocess = lazy_module("subprocess")
         try:
             state = subprocess.run(["systemctl", "is-system-running"], capture_output=True, timeout=1).stdout
-        except (OSError, subprocess.TimeoutExpired):
+        except OSError, subprocess.TimeoutExpired:
             return False
         return bool(state.strip() == b"stopping")
 

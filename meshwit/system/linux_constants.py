@@ -4,8 +4,6 @@ Portable builds, such as those of uv and conda, are compiled that way on purpose
 same, and they are equal on all processors that meshwit supports.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 CLOCK_BOOTTIME: Final = 7

@@ -4,8 +4,6 @@ Wayland compositors such as KWin and Sway have the ext-idle-notify protocol, GNO
 servers have the MIT-SCREEN-SAVER extension. Xwayland is never asked, since it sees only the input of its own windows.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import ctypes
@@ -78,7 +76,7 @@ class DesktopInput:
                     self._wayland = self._wayland or _WaylandIdle(compositor)
                     if (seconds := self._wayland.idle_s()) is not None:
                         return seconds
-            except (OSError, struct.error):
+            except OSError, struct.error:
                 self.close()
         return _gnome_idle_s(runtime / "bus")
 

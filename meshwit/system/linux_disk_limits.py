@@ -1,7 +1,5 @@
 """Find the limits on Linux that `statvfs` does not show: disk quotas, and the Windows drive below WSL 2."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

@@ -3,8 +3,6 @@
 This module only builds file contents and commands, for any system and on any system. `meshwit service` uses them.
 """
 
-from __future__ import annotations
-
 import plistlib
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """macOS."""
 
-from __future__ import annotations
-
 import math
 import os
 import sys
@@ -68,7 +66,7 @@ class MacOS(posix.Posix):
         try:
             library = ctypes.CDLL("/System/Library/Frameworks/ApplicationServices.framework/ApplicationServices")
             since = library.CGEventSourceSecondsSinceLastEventType
-        except (OSError, AttributeError):
+        except OSError, AttributeError:
             return None
         since.restype = ctypes.c_double
         since.argtypes = [ctypes.c_int32, ctypes.c_uint32]

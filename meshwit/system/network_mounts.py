@@ -3,8 +3,6 @@
 Since those devices can change such a file, it also reads statuses past the cache of a drive.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -1,7 +1,5 @@
 """What Linux, Android and macOS share. Other Unix systems use it as it is."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal
@@ -63,7 +61,7 @@ class Posix(OperatingSystem):
             os.kill(max(pid, 1), 0)  # spares short commands the import of psutil
         except PermissionError:
             return True
-        except (ProcessLookupError, OverflowError):
+        except ProcessLookupError, OverflowError:
             return False
         return True
 
@@ -129,7 +127,7 @@ class Posix(OperatingSystem):
     def try_lock(self, descriptor: int) -> bool:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             return False
         return True
 

@@ -4,8 +4,6 @@ An unmodified page of such a mapping still shows the file. A forked child could 
 then see the next content. So all pages are copied before a fork.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import sys
@@ -40,7 +38,7 @@ def map_file(path: Path, *, owner: str, lease: object) -> PrivateMapping | None:
         try:
             with path.open("rb", buffering=0) as file:
                 mapping = PrivateMapping(file.fileno(), 0, access=mmap.ACCESS_COPY, **SYSTEM.file_mapping_options)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         mapping.owner, mapping.lease = owner, lease
         _mappings.add(mapping)

@@ -1,7 +1,5 @@
 """The memory of a family of processes, with the pages that they share counted once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Final
 

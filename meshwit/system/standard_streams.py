@@ -1,7 +1,5 @@
 """Examines pipes and terminals without blocking, and signals the programs behind them."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -61,7 +59,7 @@ def read_available(descriptor: int, size: int = PIPE_BYTES, wait_s: float = 0.0)
         if _IS_WINDOWS:
             return _start_reader(descriptor).get(timeout=wait_s)
         return os.read(descriptor, size) if is_ready(descriptor, wait_s, for_writing=False) else None
-    except (BlockingIOError, queue.Empty):
+    except BlockingIOError, queue.Empty:
         return None
     except OSError as error:
         if error.errno in (errno.EBADF, errno.EISDIR, errno.EIO):  # it has no input, or is a closed terminal

@@ -1,7 +1,5 @@
 """Distinguishes a process that starts slowly from one that hangs, by the CPU time that it uses."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """The name of this device's time zone."""
 
-from __future__ import annotations
-
 import time
 from typing import TYPE_CHECKING
 
@@ -17,6 +15,6 @@ def local_zone() -> str:
     """The IANA name, such as `Europe/Berlin`; empty if the system does not say. May block."""
     try:
         name = tzlocal.get_localzone_name()
-    except (LookupError, ValueError, OSError):
+    except LookupError, ValueError, OSError:
         name = ""
     return name or ("" if time.timezone or time.daylight else "UTC")

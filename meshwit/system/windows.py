@@ -1,7 +1,5 @@
 """Windows."""
 
-from __future__ import annotations
-
 import io
 import os
 import signal

@@ -1,7 +1,5 @@
 """Job objects, power requests, sessions and open files of Windows, for which Python has no module."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

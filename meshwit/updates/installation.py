@@ -4,8 +4,6 @@ This code stays in memory while its files are replaced, so it must import nothin
 whichever version is installed, and so keeps its terminal or service.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

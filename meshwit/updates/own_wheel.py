@@ -1,7 +1,5 @@
 """Packs the meshwit that is running into a wheel, whether it is installed or a checkout."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import io

@@ -3,8 +3,6 @@
 Later versions call `stage_update` and `update_state` by name, so their names and arguments must stay.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """What each attempt of a job read and wrote, and why it was repeated, for `meshwit explain`. It is only a cache."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterable, Iterator

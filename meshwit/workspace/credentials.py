@@ -3,8 +3,6 @@
 A store is a file or a folder. It is named by its usual path, which is absolute or relative to the home folder.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Mapping

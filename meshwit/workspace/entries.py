@@ -3,8 +3,6 @@
 Paths are bytes, since file names need not be valid Unicode. They use `/`; see `paths`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import io
@@ -12,7 +10,7 @@ import os
 import stat
 from functools import partial
 from pathlib import Path
-from typing import Annotated, BinaryIO, Final, TypeAlias
+from typing import Annotated, BinaryIO, Final
 
 import msgspec
 
@@ -42,7 +40,7 @@ class BundledContent(StoredContent, frozen=True):
     length: int
 
 
-Content: TypeAlias = bytes | StoredContent
+type Content = bytes | StoredContent
 
 
 class EntryKind(enum.IntEnum):
@@ -96,7 +94,7 @@ class PathEntry(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True
         return self.kind, self.mode, self.size, 0 if self.kind is EntryKind.FOLDER else self.modified_ns
 
 
-Entries: TypeAlias = dict[bytes, PathEntry]
+Entries = dict[bytes, PathEntry]
 ABSENT_ENTRY: Final = PathEntry(EntryKind.ABSENT)
 
 

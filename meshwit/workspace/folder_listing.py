@@ -4,8 +4,6 @@ A copy has the small files. It stands in for the others in a way that reveals wh
 placeholder, and a folder that is not listed has a guard. See `copies.placeholders`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import itertools
@@ -18,7 +16,7 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit.files.text_encodings import decode_text
 from meshwit.lazy import lazy_module
@@ -50,7 +48,7 @@ _RECALLED_ON_WINDOWS: Final = stat.FILE_ATTRIBUTE_OFFLINE | 0x40000 | 0x400000
 _NOT_FOR_PROGRAMS: Final = (".DS_Store", ".directory", IGNORE_FILE)
 _INTERNAL_NAME: Final = re.compile(r"\.[0-9a-f]{32}\.part|" + re.escape(KEPT_FOLDER))
 
-Listing: TypeAlias = dict[str, os.stat_result]
+type Listing = dict[str, os.stat_result]
 
 
 def staging_name() -> str:
@@ -172,7 +170,7 @@ class FolderListing:
                 if any(sent and (self._is_private(name, s) or self._ignores(name, s)) for name, s, sent in found):
                     return False
                 size, count = size + sum(status.st_size for _, status, _ in found), count + len(found)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         return size <= UNASKED_BYTES_MAX and count <= ENTRIES_MAX
 

@@ -4,8 +4,6 @@
 Programs are positions in `InputTrace.programs`.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Final
 

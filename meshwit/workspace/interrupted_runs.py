@@ -1,7 +1,5 @@
 """Recovers the new files of runs that were interrupted, from the copies and views that their killed processes left."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat
@@ -108,7 +106,7 @@ def collect_leftovers(parent: Path, job: str, packer: ContentPacker) -> Entries:
     for file in sorted(private / _MARKER for private in parent.glob("workspace-*-*")):
         try:
             marker, began_ns = msgspec.msgpack.decode(file.read_bytes(), type=_Marker), file.stat().st_mtime_ns
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             continue
         if marker.job == job:
             for path, status in _find_written(marker.folder, began_ns):

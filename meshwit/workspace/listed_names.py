@@ -1,7 +1,5 @@
 """How a caller's folder spells and orders its names, for tasks on devices whose disks do that differently."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

@@ -1,7 +1,5 @@
 """Decides which paths are live: their files reach the caller while a task runs, and are not validated."""
 
-from __future__ import annotations
-
 import fnmatch
 import os
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 Paths are absolute and free of symbolic links, since the kernel resolves those one name at a time.
 """
 
-from __future__ import annotations
-
 import enum
 import fnmatch
 import stat

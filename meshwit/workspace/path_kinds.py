@@ -7,8 +7,6 @@ Only the caller's device knows everything, such as what a command names. What a 
 caller checks it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import os

@@ -1,7 +1,5 @@
 """Describes one aspect of a path in a short string, by which a later run of a named map notices a change."""
 
-from __future__ import annotations
-
 import ast
 import enum
 import hashlib
@@ -63,7 +61,7 @@ def stamp_code(source: bytes) -> str:
     try:
         with warnings.catch_warnings(action="ignore"):  # its import reports them
             return hash_content(ast.dump(parse_strictly(source)).encode())
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return hash_content(source)
 
 
@@ -91,7 +89,7 @@ def stamp_path(kind: InputKind, path: str) -> str:
             mode = os.lstat(path).st_mode
             return stamp_type(mode, os.readlink(os.fsencode(path)) if stat.S_ISLNK(mode) else b"")
         return _stamp_file(kind, path, os.stat(path))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ABSENT
 
 

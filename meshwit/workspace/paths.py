@@ -4,8 +4,6 @@ A path is relative to the job's folder, or **outside** it, and then begins with 
 outside path is its drive or share, as in `/C:/data/a.txt`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
@@ -102,7 +100,7 @@ def status_of(path: Path | bytes) -> os.stat_result | None:
     """The result of `lstat`; None if nothing has that name. Raises OSError."""
     try:
         return os.lstat(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 

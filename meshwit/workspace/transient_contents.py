@@ -6,15 +6,13 @@ blob has a random name and one reader, so its file can become the output itself.
 it. Results that are cached, replicated or compared with a lender's never use transient blobs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import shutil
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Annotated, BinaryIO, Final, TypeAlias
+from typing import Annotated, BinaryIO, Final
 
 import msgspec
 
@@ -36,8 +34,8 @@ from meshwit.workspace.entries import (
 
 BUNDLE_BYTES: Final = 2 << 20
 """Small files share blobs of this size. It is fixed, so that a file can refer to its bundle before that is full."""
-_Count: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=BUNDLE_BYTES)]
-BundledParts: TypeAlias = dict[bytes, tuple[_Count, _Count]]
+type _Count = Annotated[int, msgspec.Meta(ge=0, le=BUNDLE_BYTES)]
+type BundledParts = dict[bytes, tuple[_Count, _Count]]
 """The offset and length of each bundled file. They travel beside the entries, whose encoding is a stored format."""
 
 

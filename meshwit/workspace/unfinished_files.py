@@ -4,8 +4,6 @@ Otherwise a repeated run would find half an output, and refuse to overwrite it o
 deleted through the journal of the resuming job, so `meshwit undo` restores them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

@@ -1,7 +1,5 @@
 """Explains what a job has wasted on repeats, cache misses and files: the causes, and what to type. Core."""
 
-from __future__ import annotations
-
 import enum
 import shlex
 from collections import Counter, defaultdict

@@ -5,8 +5,6 @@ run again whose result it has. A worker that has accepted a leader accepts none 
 twice start once. Liveness (accepted jobs end) is checked by the scenarios.
 """
 
-from __future__ import annotations
-
 import traceback
 import zlib
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Clock of a simulated process, with its timers. It jumps when the device has slept, and stands still while frozen."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Codec of simulated peers: ten times as fast as the real one, for the few types that simulated jobs use."""
 
-from __future__ import annotations
-
 import datetime
 import marshal
 import uuid

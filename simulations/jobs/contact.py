@@ -3,8 +3,6 @@
 Links, datagrams and multicast are simulated. Gossip, the search for members and the choice of links are the product's.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Coroutine, Sequence

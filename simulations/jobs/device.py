@@ -1,7 +1,5 @@
 """A simulated device: the state of a peer that outlives its process."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshwit.gossip.config import GossipConfig

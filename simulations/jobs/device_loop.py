@@ -4,20 +4,16 @@ So the product's services run unchanged; they freeze, jump in time and end with 
 `run_in_executor` calls a function after a simulated delay, in order.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import heapq
 import itertools
 from collections import deque
 from collections.abc import Callable, Coroutine
-from typing import Any, Final, TypeVar, TypeVarTuple
+from typing import Any, Final
 
 from simulations.jobs.clock import Clock
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 _Context = contextvars.Context | None
 LAST_TURNS_MAX: Final = 64
 """Limit for the turns in which cancelled tasks end after a run; tasks that they start are cancelled too."""
@@ -63,7 +59,7 @@ class DeviceLoop(asyncio.AbstractEventLoop):
         """Context in which this loop is the running one."""
         return self._running
 
-    def start(self, work: Coroutine[Any, Any, T]) -> T:
+    def start[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to its end while virtual time stands still, as for the start of a process."""
         task: asyncio.Task[T] = self.create_task(work)
         self._starting = True
@@ -84,19 +80,19 @@ class DeviceLoop(asyncio.AbstractEventLoop):
         """Time by the clock of the process, in seconds."""
         return self._clock.now
 
-    def call_soon(self, callback: Callable[[*Ts], object], *args: *Ts, context: _Context = None) -> asyncio.Handle:
+    def call_soon[*Ts](self, callback: Callable[[*Ts], object], *args: *Ts, context: _Context = None) -> asyncio.Handle:
         handle = asyncio.Handle(callback, args, self, context)
         if not self._ready and not self._starting:
             self._clock.soon(self._turn)
         self._ready.append(handle)
         return handle
 
-    def call_later(
+    def call_later[*Ts](
         self, delay: float, callback: Callable[[*Ts], object], *args: *Ts, context: _Context = None
     ) -> asyncio.TimerHandle:
         return self.call_at(self.time() + delay, callback, *args, context=context)
 
-    def call_at(
+    def call_at[*Ts](
         self, when: float, callback: Callable[[*Ts], object], *args: *Ts, context: _Context = None
     ) -> asyncio.TimerHandle:
         handle = asyncio.TimerHandle(when, callback, args, self, context)
@@ -111,7 +107,7 @@ class DeviceLoop(asyncio.AbstractEventLoop):
     def create_future(self) -> asyncio.Future[Any]:
         return asyncio.Future(loop=self)
 
-    def create_task(self, coro: Coroutine[Any, Any, T] | Any, **options: Any) -> asyncio.Task[T]:
+    def create_task[T](self, coro: Coroutine[Any, Any, T] | Any, **options: Any) -> asyncio.Task[T]:
         task: asyncio.Task[T] = asyncio.Task(coro, loop=self, **options)
         self._tasks[task] = None
         task.add_done_callback(self._forget_task)
@@ -120,7 +116,7 @@ class DeviceLoop(asyncio.AbstractEventLoop):
     def _forget_task(self, task: asyncio.Task[Any]) -> None:
         self._tasks.pop(task, None)
 
-    def run_in_executor(self, executor: object, func: Callable[[*Ts], T], *args: *Ts) -> asyncio.Future[T]:
+    def run_in_executor[T, *Ts](self, executor: object, func: Callable[[*Ts], T], *args: *Ts) -> asyncio.Future[T]:
         done: asyncio.Future[T] = asyncio.Future(loop=self)
         if self._starting:
             _do(done, func, args)
@@ -174,7 +170,7 @@ class DeviceLoop(asyncio.AbstractEventLoop):
         self._alarm.set(self._timers[0][0] if self._timers else None)
 
 
-def _do(done: asyncio.Future[T], func: Callable[[*Ts], T], args: tuple[*Ts]) -> None:
+def _do[T, *Ts](done: asyncio.Future[T], func: Callable[[*Ts], T], args: tuple[*Ts]) -> None:
     try:
         result = func(*args)
     except Exception as reason:  # the caller gets it from the future

@@ -1,8 +1,6 @@
 """Discovery of a simulated peer, in place of mDNS: a peer that starts announces itself three times, and each peer that
 receives this answers."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

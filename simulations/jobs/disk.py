@@ -1,8 +1,6 @@
 """A simulated disk with the methods of `JobStore`. It outlives the process, can be full, and can lose its last
 writes."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence, Set
 

@@ -1,7 +1,5 @@
 """Random faults of devices and of the network, at random times and for random durations. `calm` ends them all."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Final

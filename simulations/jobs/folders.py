@@ -8,8 +8,6 @@ with the history that `History` selects from the simulated disks. Only their cal
 the trace, and do not affect the peers.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

@@ -4,8 +4,6 @@ The product's `Sealer` seals and opens the datagrams, so that repeated and damag
 limit datagrams of hosts that send unreadable ones, as in `transport.datagrams`.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -1,8 +1,6 @@
 """Builds the `JobDevice` of a simulated device, from virtual worker processes, disk and clock; and the observed types
 of its services."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from functools import partial

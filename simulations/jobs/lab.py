@@ -4,8 +4,6 @@ run, so that the results of two runs of a task differ.
 Peers publish the controller as `module:class`, so another name of this module changes all traces.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache, lru_cache
 from typing import Any, Final

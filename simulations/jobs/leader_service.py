@@ -3,8 +3,6 @@
 Scripts get the time and the random values of the simulation.
 """
 
-from __future__ import annotations
-
 import datetime
 import random
 import uuid

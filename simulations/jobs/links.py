@@ -3,13 +3,11 @@
 TLS and certificates are left out: `Membership` knows one mesh.
 """
 
-from __future__ import annotations
-
 import hashlib
 import random
 from collections import Counter
 from collections.abc import Callable
-from typing import Final, ParamSpec
+from typing import Final
 
 from meshwit.model.ids import PeerId
 from meshwit.peer.transport.link import Handler
@@ -22,7 +20,6 @@ from simulations.keys import SimulatedKey, verify
 from simulations.network import Network
 
 MESH: Final = b"the mesh of simulated jobs"
-P = ParamSpec("P")
 
 
 class Membership:
@@ -79,7 +76,7 @@ class SimulatedLinks(Links):
         """Set the observer of links. An exception in it ends the run."""
         super().report_to(GuardedOwner(self, owner))
 
-    def guarded(self, handler: Callable[P, None]) -> Callable[P, None]:
+    def guarded[**P](self, handler: Callable[P, None]) -> Callable[P, None]:
         """Wrap a handler so that an exception in it ends the run, though its caller only logs it."""
 
         def call(*arguments: P.args, **named: P.kwargs) -> None:

@@ -4,8 +4,6 @@ A link ends at once when a process ends, since the system closes its connections
 process, it ends when the gossip of the other side has declared the peer dead.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Sequence
 from typing import Final

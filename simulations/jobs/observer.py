@@ -1,7 +1,5 @@
 """Observer of simulated peers: the interface by which their services report what they do with jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """One simulated peer: the product's `JobServices`, `AvailablePeers` and `MemberContact` on a device in virtual time."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence, Sized
 from typing import Final, Protocol

@@ -1,7 +1,5 @@
 """Relaying and punching over the simulated network, in place of `transport.raw_streams`."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable

@@ -1,8 +1,6 @@
 """Replication service of a simulated peer: the product's, with a disk in virtual time, checked after all its
 effects."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Any, Final

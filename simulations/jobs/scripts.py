@@ -1,18 +1,16 @@
 """Small random jobs of many kinds, each with a check of its variables that does not use the interpreter."""
 
-from __future__ import annotations
-
 import datetime
 import random
 import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from simulations.jobs.lab import DRAWN, FRAIL
 
 Ran = Callable[[int], tuple[str, int] | None]
 """The activity and the item number of a run, by the run's number; None if there was no such run of this job."""
-Found: TypeAlias = Iterator[str]
+type Found = Iterator[str]
 Judge = Callable[[Mapping[str, Any], Ran], Found]
 
 

@@ -4,8 +4,6 @@ A stream is an `asyncio.Transport`, so that the product's `transport.connection`
 proves the identity of the peer, as TLS would. A host has one address.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Virtual worker processes of a simulated peer: slots that run batches item by item, at a speed that can change."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Worker service of a simulated peer: the product's, over virtual worker processes, reporting to an observer."""
 
-from __future__ import annotations
-
 import array
 import asyncio
 from collections.abc import Callable, Iterable, Sequence

@@ -4,8 +4,6 @@ Peers run the real replica, policy and timetable. Links are simplified: they exi
 side of a split, and lose what is in flight when they end. A job is not run: its start is counted.
 """
 
-from __future__ import annotations
-
 import datetime
 import itertools
 from typing import Final

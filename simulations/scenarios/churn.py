@@ -1,7 +1,5 @@
 """Churn: random kills, restarts, pulled cables, freezes, partitions and loss, after which all peers must agree."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Convergence: the time in which one new record reaches all peers, and its traffic."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from simulations.gossip_mesh import GossipMesh

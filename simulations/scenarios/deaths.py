@@ -1,7 +1,5 @@
 """Deaths: the time until all peers know of a killed process, a pulled cable, or a peer that left."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from simulations.gossip_mesh import GossipMesh

@@ -3,8 +3,6 @@
 They run the product's `Directory` over simulated datagrams in virtual time, with simulated signatures.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Mapping

@@ -1,8 +1,6 @@
 """Costs of failover for a long job whose peers and leader come and go: the time until another peer takes over, and the
 makespan compared with the best possible one of the peers that were there."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Several people share a mesh."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

@@ -1,7 +1,5 @@
 """False deaths: living peers must not be declared dead while packets are lost, or by a peer that was frozen."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from simulations.gossip_mesh import GossipMesh

@@ -1,7 +1,5 @@
 """Size and growth of a mesh: many peers that join at once, the traffic of idle and busy meshes, and very wide ones."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import psutil

@@ -1,7 +1,5 @@
 """Partitions: the time until a mesh is whole again after its network was split."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Random jobs on random meshes, compared with the caller's device alone and with a lower bound."""
 
-from __future__ import annotations
-
 import bisect
 import math
 import random

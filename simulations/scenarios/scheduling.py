@@ -1,7 +1,5 @@
 """Makespans of Grid steps compared with the ideal, for each strategy and for simple schedulers."""
 
-from __future__ import annotations
-
 import math
 import random
 import time

@@ -1,7 +1,5 @@
 """Meshes across NAT routers: all peers link, go direct where they can, and finish their jobs under random faults."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Final
 

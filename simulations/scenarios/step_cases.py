@@ -4,8 +4,6 @@ By default that is the work divided by the speed of all peers that can work at t
 possible assignment, or a lower bound.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 import random

@@ -1,7 +1,5 @@
 """Takeovers under random faults: jobs must end with the right outcome and files, and leave nothing behind."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """A job borrows from honest lenders, and from lenders that falsify results."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshwit.outcome import JobState

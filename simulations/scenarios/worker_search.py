@@ -5,8 +5,6 @@ formed: views, routing tables and the entries of speed classes are filled in. On
 others probe seldom and push no rumors. The peers with a GPU publish their own entries.
 """
 
-from __future__ import annotations
-
 import bisect
 from typing import Final
 

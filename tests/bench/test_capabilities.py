@@ -1,7 +1,5 @@
 """Capabilities of this device, and NVML behind its adapter."""
 
-from __future__ import annotations
-
 import ctypes
 import sys
 from types import SimpleNamespace

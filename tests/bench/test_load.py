@@ -1,7 +1,5 @@
 """The load of a device, and the conditions under which it may work."""
 
-from __future__ import annotations
-
 import os
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The battery of the device, and whether it is plugged in."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import psutil

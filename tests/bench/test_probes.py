@@ -1,7 +1,5 @@
 """The probes: they measure, report in order, leave nothing behind, and end. No test checks the measured values."""
 
-from __future__ import annotations
-
 import itertools
 
 import psutil

@@ -1,7 +1,5 @@
 """Requirement expressions: parsing, evaluation, and descriptions of unmet conditions."""
 
-from __future__ import annotations
-
 import string
 
 import pytest

@@ -1,7 +1,5 @@
 """Resources as users write them, and conditions on programs."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

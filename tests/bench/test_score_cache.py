@@ -1,7 +1,5 @@
 """The cache of scores: by hardware, safe against broken files, refreshed while the device is idle."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

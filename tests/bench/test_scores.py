@@ -1,7 +1,5 @@
 """Scores from measurements: proportions, consistency, and implausible values."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Unmet requirements of one of several devices, in words that follow its name."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The benchmark of device events: its figures, and one event with real peers."""
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks.device_events import play, table

@@ -1,7 +1,5 @@
 """The benchmark of lost leaders: what is read from notes, what a table says, and one small loss with real peers."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The benchmark of local work runs, here with little of it; its figures count only on a quiet machine."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 

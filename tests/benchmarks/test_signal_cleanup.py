@@ -1,7 +1,5 @@
 """A benchmark that is ended by a signal leaves nothing behind."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The pure parts of the comparison: what is computed, what the ideal is, what a table says of losses."""
 
-from __future__ import annotations
-
 import itertools
 import os
 from collections.abc import Sequence

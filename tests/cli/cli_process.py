@@ -1,7 +1,5 @@
 """A `meshwit` process: its environment."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import shutil

@@ -1,7 +1,5 @@
 """`meshwit up` as a process, with a peer that has no mesh behind it: `fake_up.py --home FOLDER --name NAME ...`."""
 
-from __future__ import annotations
-
 import sys
 
 from meshwit.cli.app import main

@@ -1,7 +1,5 @@
 """`meshwit activities`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

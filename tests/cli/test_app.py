@@ -1,7 +1,5 @@
 """The command as a whole: help, version, unknown commands, bugs."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """`meshwit bench`: what it prints and keeps, without looking at how fast anything is."""
 
-from __future__ import annotations
-
 import json
 import time
 

@@ -1,7 +1,5 @@
 """`meshwit bench` with a running peer: the peer measures and publishes, and the output is the same."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

@@ -1,7 +1,5 @@
 """The add-on in a real Blender: installed by its command, it renders the open scene as it stands."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

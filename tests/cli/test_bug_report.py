@@ -1,7 +1,5 @@
 """`meshwit doctor --bundle` collects what a bug report needs, without secrets."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """`meshwit check`."""
 
-from __future__ import annotations
-
 import json
 
 GOOD = "Job:Sum(Int:n)\n{\n    Int:m = n + 1;\n    Trace(m);\n}\n"

@@ -1,7 +1,5 @@
 """What a job prints at its end: one line after a success, and each cause once after a failure."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.client.each.printing import CAUSES_SHOWN_MAX, RunFailures

@@ -1,7 +1,5 @@
 """`meshwit dashboard`: opens the page, or says where it is."""
 
-from __future__ import annotations
-
 import json
 import re
 import webbrowser

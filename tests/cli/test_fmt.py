@@ -1,7 +1,5 @@
 """`meshwit fmt`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 Real processes over loopback; an item waits until its gate is there, so that nothing depends on how fast they are.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """After a job people read what its results lack, whatever they watched."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

@@ -1,7 +1,5 @@
 """Which jobs keep `meshwit install` from replacing a package, and what it says about each device at its end."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """`meshwit status`, `attach`, `result`, `cancel`, `pause` and `resume`: a job of the mesh, whoever started it."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

@@ -1,7 +1,5 @@
 """`meshwit jobs` and `meshwit explain`."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

@@ -1,7 +1,5 @@
 """Summaries of hundreds of devices stay short, and still count all of them."""
 
-from __future__ import annotations
-
 from meshwit.model.display_text import group_reasons, list_shares
 from meshwit.peer.leader.progress.plan_preview import plan_lines
 

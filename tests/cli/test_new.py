@@ -1,7 +1,5 @@
 """`meshwit new controller`: what it writes is installed and passes its own test."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """From words to values."""
 
-from __future__ import annotations
-
 import decimal
 import json
 import os

@@ -1,7 +1,5 @@
 """`meshwit peers --requires`: who can, and what the others lack."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

@@ -1,7 +1,5 @@
 """The commands that talk to a running peer, as processes: what they print, what they ask of it, how they end."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

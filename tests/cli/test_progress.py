@@ -1,7 +1,5 @@
 """What a watcher makes of events, in words."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

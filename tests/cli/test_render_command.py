@@ -1,7 +1,5 @@
 """`meshwit render` with a real Blender: frames arrive where the scene puts them, and only missing ones are rendered."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

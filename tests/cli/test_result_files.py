@@ -1,7 +1,5 @@
 """Results that are files, and values as JSON."""
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import json

@@ -1,7 +1,5 @@
 """What a job leaves behind, as text, JSON and files."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`meshwit run`, as whole processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

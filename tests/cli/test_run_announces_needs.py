@@ -1,7 +1,5 @@
 """`meshwit run` announces a job's activities to the local peer, and still runs if that fails."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.cli.commands.run import run_script

@@ -1,7 +1,5 @@
 """`meshwit run` where a peer of this device runs: the peer leads, the command line watches and writes."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """What the service is, on every system, as text; and that `meshwit service` plans it with the options it was given."""
 
-from __future__ import annotations
-
 import json
 import os
 import plistlib

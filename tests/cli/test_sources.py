@@ -1,7 +1,5 @@
 """Scripts as editors and shells save them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`meshwit top`: the lines about jobs, and the keys on a real terminal."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`meshwit up` as a process: the peer behind it has no mesh, all else is real."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The prompts and messages on a device that is joining."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

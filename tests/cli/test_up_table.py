@@ -1,7 +1,5 @@
 """The table of peers as people see it: drawn on a screen of fixed width, and compared as text."""
 
-from __future__ import annotations
-
 import io
 
 import msgspec

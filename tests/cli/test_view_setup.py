@@ -1,7 +1,5 @@
 """What `meshwit up` says and offers on a device that lacks the file view."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

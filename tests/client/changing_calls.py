@@ -1,7 +1,6 @@
 """A program whose calls change files in all ordinary ways. Run it in `project`; see `test_undone_calls`."""
 
 # ruff: noqa: PLC0415 - a call imports what it needs
-from __future__ import annotations
 
 import logging
 import os

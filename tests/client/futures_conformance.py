@@ -3,8 +3,6 @@
 They come with an interpreter, as `test.test_concurrent_futures`. None is left out.
 """
 
-from __future__ import annotations
-
 import sys
 import unittest
 

@@ -5,8 +5,6 @@
 Wherever those tests take a list of backends that includes loky, joblib's default, ours is added to it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 

@@ -3,8 +3,6 @@
 They come with an interpreter, as `test._test_multiprocessing`. Only those in `NOT_APPLICABLE` are left out.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import sys
 import unittest

@@ -1,7 +1,5 @@
 """Any function of a program runs as in the program itself: without a peer, and through the running one of its user."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """`breakpoint()` in a call says how to debug its item, and respects `PYTHONBREAKPOINT`."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Short calls of a map are grouped, which changes only their speed."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """Calls that a program makes one after the other go straight to a worker process, and are calls like any other."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

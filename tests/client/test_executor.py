@@ -1,7 +1,5 @@
 """Functions and activities as `concurrent.futures` knows them, with a peer in this process and worker processes."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import multiprocessing

@@ -1,7 +1,5 @@
 """`Executor` and `Pool` pass CPython's own tests of the classes that they replace."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """With `import_main`, a program computes what it does with a pool under `spawn`."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.client.test_main_assignments import Folder

@@ -1,7 +1,5 @@
 """The joblib backend: what scikit-learn and joblib compute with it is what they compute alone."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import re

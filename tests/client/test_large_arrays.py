@@ -1,7 +1,5 @@
 """Large arrays reach their recipient through shared memory, and still behave like copies."""
 
-from __future__ import annotations
-
 import gc
 import os
 import warnings

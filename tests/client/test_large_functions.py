@@ -1,7 +1,5 @@
 """A function with large data is packed again exactly when that data has changed."""
 
-from __future__ import annotations
-
 import collections
 import logging
 import time

@@ -1,7 +1,5 @@
 """What the main module assigns to a package reaches tasks, or is named in a warning. A plain loop gives the results."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

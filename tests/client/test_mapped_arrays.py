@@ -1,7 +1,5 @@
 """Tasks write to the file of a mapped array, as processes of the program's own would."""
 
-from __future__ import annotations
-
 import pickle
 import sys
 

@@ -1,7 +1,5 @@
 """The mesh from Python, against a running peer: its jobs are submitted, followed, steered and found again."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

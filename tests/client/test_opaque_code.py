@@ -1,7 +1,5 @@
 """Which uses of `ctypes` can hide the inputs of a call. The names of other systems stand in for their libraries."""
 
-from __future__ import annotations
-
 import os
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Programs that give a pool to another library print the same after their import is changed to meshwit's."""
 
-from __future__ import annotations
-
 import functools
 import importlib.util
 import re

@@ -1,7 +1,5 @@
 """Packed functions are remembered exactly as long as nothing that they hold has changed."""
 
-from __future__ import annotations
-
 import functools
 import math
 import types

@@ -1,7 +1,5 @@
 """Without a file view, a call on another device uses its caller's files however it spells their paths."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

@@ -1,7 +1,5 @@
 """The error of a call that cannot be pickled names the variable or the argument."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -1,7 +1,5 @@
 """`meshwit.Pool`, beyond what CPython's tests in `pool_conformance` cover."""
 
-from __future__ import annotations
-
 import itertools
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """What programs and libraries expect of the standard pools beyond their documented methods."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import multiprocessing

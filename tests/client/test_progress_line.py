@@ -1,7 +1,5 @@
 """The line of a `map` counts what has ended, in a real terminal, and leaves what tasks print readable."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

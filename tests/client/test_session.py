@@ -1,7 +1,5 @@
 """Meshwit from Python, with real worker processes: sessions, parameters, events, pausing, cancelling."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import itertools

@@ -1,7 +1,5 @@
 """The settings of the main file reach another device, with and without a file view, and count for named maps."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.accounts import COPIES

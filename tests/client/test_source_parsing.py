@@ -1,7 +1,5 @@
 """Parsing the caller's sources while other code of the program parses too."""
 
-from __future__ import annotations
-
 import ast
 import gc
 

@@ -1,7 +1,5 @@
 """What authors of controllers get: records, programs, progress, small activities, and tests with `meshwit.testing`."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -1,7 +1,5 @@
 """One `meshwit undo` reverses a program's calls, those on its own device included."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

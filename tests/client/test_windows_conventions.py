@@ -4,8 +4,6 @@
 from running the same lines there.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import subprocess

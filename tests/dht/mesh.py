@@ -1,7 +1,5 @@
 """A few directories on a simulated network in virtual time, for tests that read like sentences."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Coroutine

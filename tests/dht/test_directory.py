@@ -1,7 +1,5 @@
 """The directory from a peer's view: publishing, finding, withdrawing and joining, with deaths and losses."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """Three directories over real sockets on loopback, with real Ed25519 signatures; only the seal is missing."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time
@@ -29,7 +27,7 @@ class Key:
 def verify(public_key: bytes, message: bytes, signature: bytes) -> bool:
     try:
         Ed25519PublicKey.from_public_bytes(public_key).verify(signature, message)
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """The format on the wire: the package's MessagePack, and messages between nodes of different versions."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 import umsgpack

@@ -1,7 +1,5 @@
 """Answers of a node to members, to others and to random bytes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

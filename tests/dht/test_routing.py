@@ -1,7 +1,5 @@
 """The routing table against brute force."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

@@ -1,7 +1,5 @@
 """Requests, retries, round trips, shunned nodes, request limits."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The records that a node stores, and those that it drops first."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Each fix to the upstream package, beside the bug that it prevents."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging

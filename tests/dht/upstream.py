@@ -1,7 +1,5 @@
 """The unchanged package on the simulated network, for comparison with the corrections."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kademlia.network import Server

@@ -1,7 +1,5 @@
 """An editor as the language server sees it: the protocol's own messages, to the real command."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """The colours of editors: each token of all scripts here has the scope of its kind, in VS Code and in Vim."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import shutil

@@ -1,7 +1,5 @@
 """`meshwit lsp`, tested through the Language Server Protocol."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

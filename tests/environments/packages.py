@@ -1,7 +1,5 @@
 """Small wheels, an index in a folder, and interpreters with packages of their own."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Pinning, repacking, building and evicting, with the real uv and without peers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

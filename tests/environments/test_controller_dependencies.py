@@ -1,7 +1,5 @@
 """`meshwit install` sends what a controller depends on."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.environments.packages import install, layered_python, publish

@@ -3,8 +3,6 @@
 The caller's interpreter lacks meshwit. The worker d1 has an older `units`, and no Python on its PATH.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ d0 is the caller. d1 has an older `units` and an index in a folder. d2 has neith
 `MESHWIT_TEST_OTHER_PYTHON`, an interpreter of another version that has meshwit, d2's peer runs under that.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

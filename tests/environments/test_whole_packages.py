@@ -1,7 +1,5 @@
 """Which files make up an installed package, and in which order a job takes packages along."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Runs the project of one tool with meshwit and with a plain loop."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib.util
 import json

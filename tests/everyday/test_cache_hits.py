@@ -1,7 +1,5 @@
 """What happens between two runs of a command in everyday work causes no miss, and no stale result."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

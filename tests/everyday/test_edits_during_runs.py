@@ -1,7 +1,5 @@
 """A person goes on working while a run reads their files. The run counts, and destroys nothing of theirs."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.everyday.projects import GIT

@@ -1,7 +1,5 @@
 """Everyday tools give their local results on a second device that has only meshwit, and are restored by content."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.everyday.projects import Project

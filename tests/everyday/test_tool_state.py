@@ -1,7 +1,5 @@
 """The caches and logs of tools cause no repeats, and wasted work is explained."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Small projects for everyday tools, with commands as their manuals show them."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

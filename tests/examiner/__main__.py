@@ -1,7 +1,5 @@
 """An examination of any length: `python -m tests.examiner --jobs 2000 --seed 7`."""
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Jobs of all kinds while their submitter is killed, also in the middle of delivering. Needs root on Linux."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -3,8 +3,6 @@
 Installed for the peers of an examination as a controller of its own; `EXAM_FOLDER` says where they note.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import time

@@ -1,7 +1,5 @@
 """An examination: so many random jobs on peers that die and freeze, each compared with what it must come to."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import threading
@@ -177,7 +175,7 @@ class Examination:
             )
             try:
                 return start_job(self.peers.random_peer(), asked, self._codec), given
-            except (NoAnswerError, PeerLostError):
+            except NoAnswerError, PeerLostError:
                 self.given_again += 1
 
     def _outcome(self, job: RemoteJob) -> Outcome:

@@ -3,8 +3,6 @@
 They die, freeze and start again as they are told.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -5,8 +5,6 @@ Every call of an activity carries the number of its job (`tag`) and of its place
 ends. A grid that may fail has one item that does: which failure is told would be chance otherwise.
 """
 
-from __future__ import annotations
-
 import random
 
 DEPTH_MAX = 3

@@ -4,8 +4,6 @@ Knows integers, texts and collections, and of the activities those that the scri
 is `X`, a Grid step is a loop. Of the product only the parser is used.
 """
 
-from __future__ import annotations
-
 import operator
 import uuid
 from collections import Counter

@@ -4,8 +4,6 @@ Each comes to what a serial interpreter comes to; none is lost, and whoever asks
 other ones: `python -m tests.examiner --jobs 2000 --seed 7`.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.examiner.examination import examine, exercise

@@ -1,7 +1,5 @@
 """Interactive shells on pseudo-terminals, into which tests paste lines as a reader of the manual does."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

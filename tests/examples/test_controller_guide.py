@@ -1,7 +1,5 @@
 """Follows the end of the guide to controllers on three hosts with separate installations. Only one has PyTorch."""
 
-from __future__ import annotations
-
 import json
 import re
 import site

@@ -4,8 +4,6 @@ A `console` block runs on the page's first device, or on the one that `on=NAME` 
 Only the film's number of samples is lowered, in the script, so that it takes seconds instead of minutes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -5,8 +5,6 @@ outside the reference, and the `meshwit` lines of the reference and of `--help`.
 with `meshwit`, except those of a block marked `posix`.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import re

@@ -1,7 +1,5 @@
 """A real peer that sends a lender whatever task messages a test chooses."""
 
-from __future__ import annotations
-
 import itertools
 from contextlib import suppress
 

@@ -4,8 +4,6 @@
 `sites_with_board` run each peer as a process in its own network namespace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Strangers with fresh keys, who use a board without being peers."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import asynccontextmanager

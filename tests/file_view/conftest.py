@@ -1,7 +1,5 @@
 """Two devices for the tests of a module."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.file_view.user_hosts import desk_of

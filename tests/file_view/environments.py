@@ -1,7 +1,5 @@
 """Virtual environments of a caller that tests may change, and what the debug log says about a device's requests."""
 
-from __future__ import annotations
-
 import re
 import site
 import subprocess

@@ -1,7 +1,5 @@
 """Generates runs that depend on each other, and Python calls, for the folders of `generated_jobs`."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import glob

@@ -4,8 +4,6 @@ Seeds take turns: two give independent runs, one dependent runs, and one Python 
 some order. It prints a report in JSON.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import itertools

@@ -1,7 +1,5 @@
 """Gives a device of a test the files and services of a system that cannot run here."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

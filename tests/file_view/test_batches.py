@@ -1,7 +1,5 @@
 """Short tasks share their exchanges with the caller, and still give the results of a plain loop."""
 
-from __future__ import annotations
-
 import re
 import sys
 import textwrap

@@ -1,7 +1,5 @@
 """What a warm run and a warm call may cost on another device, as counts that do not depend on the machine's speed."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shutil

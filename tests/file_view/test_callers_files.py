@@ -1,7 +1,5 @@
 """A device that has only meshwit uses the caller's files and software, at the caller's paths."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Credentials stay on their device wherever they are stored, and tasks can do without them. All files are dummies."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -1,7 +1,5 @@
 """Debuggers work on a device that traces for illegal instructions, and a device says if it cannot intercept calls."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """A view keeps the names of the active environment, and still shows the changes that matter."""
 
-from __future__ import annotations
-
 import pytest
 
 pytestmark = pytest.mark.long

@@ -1,7 +1,5 @@
 """In views, generated jobs give the result of running their tasks one at a time, even if those share files."""
 
-from __future__ import annotations
-
 import json
 import sys
 

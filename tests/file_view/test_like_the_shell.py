@@ -1,7 +1,5 @@
 """Commands that a view cannot simply record give the result of a loop in the shell."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.file_view.user_hosts import desk_of

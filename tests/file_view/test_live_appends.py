@@ -1,7 +1,5 @@
 """Each line of a live log arrives once. The view and the commits are real, and a function stands for their link."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Live files reach the caller while their task runs. A task that is being watched waits for the file `go`."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import signal

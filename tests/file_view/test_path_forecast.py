@@ -1,7 +1,5 @@
 """The paths of a batch's tasks are predicted from their words."""
 
-from __future__ import annotations
-
 import dataclasses
 import pickle
 import sys

@@ -1,7 +1,5 @@
 """meshwit works with a Python that was compiled for an old C library, as those of uv and conda are."""
 
-from __future__ import annotations
-
 import importlib
 import re
 

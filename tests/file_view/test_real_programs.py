@@ -1,7 +1,5 @@
 """Programs, typed as on one machine: they run on a device that has only meshwit, and the results are the same."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Which devices get the caller's files, and which files they never get."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -3,8 +3,6 @@
 sshfs stands in for NFS: it also caches statuses, and leaves permissions to its server, whatever the modes say.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

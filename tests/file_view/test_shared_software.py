@@ -1,7 +1,5 @@
 """The slots of a device share one mount of the caller's software, and runs end as they would in a shell."""
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -1,7 +1,5 @@
 """Tasks in views keep to the locks, listings and memory that they share with each other and with other programs."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

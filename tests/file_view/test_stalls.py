@@ -1,7 +1,5 @@
 """When a task that waits for files is reported to the leader."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.workspace.file_view.stalls import StallMeter, TaskWaits

@@ -1,7 +1,5 @@
 """Random system calls return the same in a view as on the disk, and leave the same files."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 All of those are stand-ins for documented behaviour. Their clients, such as the C library, are real.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

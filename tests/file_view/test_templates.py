@@ -1,7 +1,5 @@
 """The processes of a Python program are forked from a template, and behave as if they had made its imports."""
 
-from __future__ import annotations
-
 import ast
 import os
 import textwrap

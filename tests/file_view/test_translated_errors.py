@@ -1,7 +1,5 @@
 """The errors that cause a repeat are recognized in other languages, as real programs print them."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """Whatever fails under a view, its attempt is discarded, no process hangs, and no mount remains."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

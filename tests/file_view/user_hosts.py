@@ -4,8 +4,6 @@ The first is the caller's. The others see none of its files, and have no program
 folder is shared with the test, so owners on disk are real: what root writes is root's until `Desk.give` hands it over.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 

@@ -12,8 +12,6 @@
 A claim reads `claim cleo suspect +0 by ben`, with its incarnation counted from the start of the epoch.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshwit.gossip import (

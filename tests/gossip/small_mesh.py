@@ -4,8 +4,6 @@ Links behave like TCP: lost data arrives later (0.2 s, 0.4 s, ...), in order. A 
 pulled cable reports nothing.
 """
 
-from __future__ import annotations
-
 import hashlib
 import heapq
 import random

@@ -1,7 +1,5 @@
 """Answers of one core to messages and events; `dialogues/` has one file for each situation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

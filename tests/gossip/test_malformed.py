@@ -1,7 +1,5 @@
 """The core never raises on a message of a member, keeps its invariants and stays within its limits."""
 
-from __future__ import annotations
-
 import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st

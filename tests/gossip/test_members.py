@@ -1,7 +1,5 @@
 """The view: the members kept of a large mesh, and the order of probes."""
 
-from __future__ import annotations
-
 import random
 
 from meshwit.gossip.members import MemberState, MemberTable, PeerPool

@@ -1,7 +1,5 @@
 """Whole simulated meshes: required results, and situations that have misled failure detectors before."""
 
-from __future__ import annotations
-
 import itertools
 from statistics import median
 

@@ -1,7 +1,5 @@
 """Records: the newest version wins in any order of arrival, and only signed records of members are kept."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """News: only the latest, the least sent first, each a limited number of times, never back to its sender."""
 
-from __future__ import annotations
-
 from meshwit.gossip.messages import MemberClaim
 from meshwit.gossip.rumors import ITEMS_MAX, Rumors
 

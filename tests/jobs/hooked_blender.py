@@ -1,7 +1,5 @@
 """Devices of one person whose Blender hangs or fails on request."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import tempfile

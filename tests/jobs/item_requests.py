@@ -1,7 +1,5 @@
 """Polls the items of jobs through the control API, which is far cheaper than a command."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 from typing import Any

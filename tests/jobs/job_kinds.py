@@ -1,7 +1,5 @@
 """One job of each kind, with the files or values that it must give. Those come from `sh`, Blender or a plain loop."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A laptop and its owner's other devices, with the means to disturb a job at a chosen point."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import time

@@ -1,7 +1,5 @@
 """A controller whose activities take a given time, for scripts that must be long without running programs."""
 
-from __future__ import annotations
-
 import contextlib
 
 from tests.programs.hosts import permanent_folder

@@ -1,7 +1,5 @@
 """What a job over a folder does while its submitter is away, and what arrives afterwards."""
 
-from __future__ import annotations
-
 import json
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A plain `meshwit run` is sent ahead only if it is long, and otherwise behaves as it would without that."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """A delivery keeps an empty file that the user has made meanwhile, like any other."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.jobs.laptop_mesh import OPTIONS, TOMORROW, LaptopMesh

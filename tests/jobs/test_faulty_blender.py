@@ -1,7 +1,5 @@
 """Renders in which one device's Blender freezes, or always fails."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

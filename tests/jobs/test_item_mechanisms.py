@@ -1,7 +1,5 @@
 """Overdue and requeued items in the scheduler, and live output across attempts."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -1,7 +1,5 @@
 """Each kind of job in each state, on the dashboard of another device. Screenshots remain in the test's folder."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """A job that ends on a device which is cut off from its folder meets newer files there, and those of its other half."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 

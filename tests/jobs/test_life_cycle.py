@@ -1,7 +1,5 @@
 """Every kind of job gives the files or values of an undisturbed run, whatever happens to it."""
 
-from __future__ import annotations
-
 import functools
 
 import pytest

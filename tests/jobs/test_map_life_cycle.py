@@ -1,7 +1,5 @@
 """A map over files ends while its submitter is off, and delivers the files of a plain loop."""
 
-from __future__ import annotations
-
 import json
 import platform
 import subprocess

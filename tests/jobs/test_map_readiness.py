@@ -1,7 +1,5 @@
 """When a detached map may promise to end without its submitter."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.peer.delivery.map_readiness import FirstCalls, find_map_obstacle

@@ -3,8 +3,6 @@
 Calls return a random token with their value, so a result with a known token was not computed again.
 """
 
-from __future__ import annotations
-
 import json
 import pickle
 import textwrap

@@ -1,7 +1,5 @@
 """A job waits while its folder is renamed or its drive is absent, and `undo` knows what has yet to arrive."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """Named maps on devices without a shared disk."""
 
-from __future__ import annotations
-
 import json
 import os
 import pickle

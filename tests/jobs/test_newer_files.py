@@ -1,7 +1,5 @@
 """Which version of a file stays when jobs write it out of order, and what is said about a losing term."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

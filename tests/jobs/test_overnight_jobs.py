@@ -1,7 +1,5 @@
 """Jobs whose later items need modules, programs or folders that the first ones do not. They end on a bare standby."""
 
-from __future__ import annotations
-
 import importlib.metadata
 import shutil
 from typing import NamedTuple

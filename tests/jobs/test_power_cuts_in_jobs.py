@@ -3,8 +3,6 @@
 The laptop's home folder is on a disk image. Its processes are frozen at random moments, and the image is copied.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """When a job is sent ahead, which programs it names, and when its submitter may be switched off."""
 
-from __future__ import annotations
-
 import ast
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Live output from a file view and from a colleague's sandbox."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """Items are listed, watched, requeued and skipped from another device; devices are drained."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

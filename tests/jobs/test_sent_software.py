@@ -1,7 +1,5 @@
 """A standby without any programs continues with those that the first runs have used."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.file_view.user_hosts import desk_of

@@ -1,7 +1,5 @@
 """A job has ended for its user while its standby is still storing that end."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

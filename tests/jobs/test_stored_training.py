@@ -1,7 +1,5 @@
 """Detached trainings, and the job options of `meshwit train`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Drives the interpreter alone: a test completes its commands in any order, or from a recording."""
 
-from __future__ import annotations
-
 import random
 import uuid
 from typing import Any, NamedTuple

@@ -3,8 +3,6 @@
 Numbers stay in 0 to 96. Every loop ends. The text variable `log` and the collection `all` record the events in order.
 """
 
-from __future__ import annotations
-
 import random
 
 DEPTH_MAX = 4

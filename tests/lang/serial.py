@@ -4,8 +4,6 @@ It knows integers, texts and collections, and only the activities that `random_s
 Grid step is a loop. Every faster way to run a script must give the same result.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable
 from typing import Any

@@ -3,8 +3,6 @@
 Parallel work must end as if it had run in order: variables, returned values, and the reported failure.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

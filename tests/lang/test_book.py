@@ -24,8 +24,6 @@ Values are Python literals (and `Decimal`, `datetime`, `timedelta`, `timezone`, 
 their types: `2` is not `2.0` and `1` is not `True`. Regular expressions ignore case. A tilde in a value is `\\x7e`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A table in columns gives the same values, warnings, errors and steps as its rows."""
 
-from __future__ import annotations
-
 import datetime
 import math
 import random

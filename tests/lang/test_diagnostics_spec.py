@@ -5,8 +5,6 @@ codes, suggestions, no consequences of other faults) and files that no example l
 early. Source: the language's description, section Diagnostics.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Any

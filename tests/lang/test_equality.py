@@ -1,7 +1,5 @@
 """Equality of nested values, in limited time."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.lang.equality import values_equal

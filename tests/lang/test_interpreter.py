@@ -1,7 +1,5 @@
 """The interpreter core: commands have paths, results arrive in any order, and a replay reaches the same point."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The analysis of a job before it runs: the activities that it may call, and the names that it uses."""
 
-from __future__ import annotations
-
 import meshwit
 from meshwit.lang.check.job_analysis import activities_used, names_used
 from meshwit.plugins import Controller, Int, activity

@@ -1,7 +1,5 @@
 """Jobs behind `Grid.ForEach(…) =>` run whole where a worker process is, if nothing in them needs the leader."""
 
-from __future__ import annotations
-
 import pytest
 from machine import OFFER, REGISTRY, Machine, compiled
 

@@ -6,8 +6,6 @@ a killed process is one failed test, not a failed test run. Where it matters, a 
 while compiling ("refused") or while running ("failed").
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import multiprocessing

@@ -1,7 +1,5 @@
 """Words and forms of other languages lead to something that a script can have."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.lang.check.checker import find_diagnostics

@@ -1,7 +1,5 @@
 """Calls that take microseconds: a job makes no steps of them."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.lang.check.checker import compile_script

@@ -1,7 +1,5 @@
 """Suggestions for unknown names, and the number of errors that are reported."""
 
-from __future__ import annotations
-
 import difflib
 from typing import Any
 

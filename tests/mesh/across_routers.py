@@ -1,7 +1,5 @@
 """Real peers behind the routers of a `Natlab`, for tests and benchmarks."""
 
-from __future__ import annotations
-
 import re
 import socket
 import subprocess

@@ -3,8 +3,6 @@
 An `Attacker` has keys and certificates of its own choosing and speaks the wire as it likes; the peers are real ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -462,7 +460,7 @@ class FakeServer:
                 for effect in effects:
                     if isinstance(effect, SendPayload):
                         writer.write(frame_header(Channel.HANDSHAKE, len(effect.payload)) + effect.payload)
-        except (asyncio.IncompleteReadError, OSError):
+        except asyncio.IncompleteReadError, OSError:
             pass
         finally:
             writer.transport.abort()

@@ -1,7 +1,5 @@
 """Devices for end-to-end tests. Each is a network namespace in which an ordinary user runs the real command line."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """A gallery for tests of the page: devices whose tasks make pictures, print and fail in HTML; and a browser on them."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Jobs over a mesh: devices that have a controller of their own, and `meshwit run` on them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

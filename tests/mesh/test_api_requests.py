@@ -1,7 +1,5 @@
 """Requests made from the description of the control API: none makes a peer fail, whatever the values in them."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

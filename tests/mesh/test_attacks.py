@@ -4,8 +4,6 @@ What a part refuses by itself is in `tests/peer/{trust,wire,control}`; `docs/att
 is the attacker: a stranger on the network, a member that lies, or one that was expelled, with all that it ever knew.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """A Python caller continues when its local peer is killed."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

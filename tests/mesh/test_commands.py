@@ -1,7 +1,5 @@
 """The commands of a mesh as people use them: what only real devices and a real terminal show."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

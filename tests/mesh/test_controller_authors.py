@@ -1,7 +1,5 @@
 """Developing a controller beside a running peer: its errors are reported and affect nothing else."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A controller is upgraded or edited while peers run, and no job fails or mixes builds."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

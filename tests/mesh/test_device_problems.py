@@ -1,7 +1,5 @@
 """A peer works around problems of its device, or reports them to the owner."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -3,8 +3,6 @@
 Most of it befalls one mesh of four, which every test finds whole and leaves whole.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 

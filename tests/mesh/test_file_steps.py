@@ -1,7 +1,5 @@
 """Steps that change files of a device happen once, though its network or its peer goes away in the middle of a job."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """A command keeps following its job while the job waits for this device or the network is down."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

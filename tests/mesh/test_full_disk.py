@@ -1,7 +1,5 @@
 """Python calls continue when a disk is full, and the excluded devices are reported."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path

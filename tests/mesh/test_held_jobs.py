@@ -4,8 +4,6 @@ With an activity that must not run twice they wait until somebody decides; with 
 back. After a power cut of all devices they go on when half of them are back.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A package with a controller gets from one device to all others of its person by one command, while peers run."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import site

@@ -1,7 +1,5 @@
 """A script finds the environment and the umask of its command, also through a peer that was started with others."""
 
-from __future__ import annotations
-
 import os
 import stat
 

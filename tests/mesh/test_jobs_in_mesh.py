@@ -4,8 +4,6 @@ Devices die, freeze and lack controllers; whatever befalls them, results are rig
 again.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Iterator

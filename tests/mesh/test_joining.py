@@ -1,7 +1,5 @@
 """Two devices on one network become a mesh, by each of the ways, with the real command line on both."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The log that each peer keeps for programs: what happened in the mesh and to jobs, without values and secrets."""
 
-from __future__ import annotations
-
 import json
 import logging
 

@@ -1,7 +1,5 @@
 """Three whole peers of one device, of which one is killed while large values pass through memory."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Those who ask for a job later learn what they would have learned by watching it."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A notebook on a mesh of three hosts gets what it gets from ProcessPoolExecutor, and refusals with their reasons."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

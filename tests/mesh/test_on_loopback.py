@@ -1,7 +1,5 @@
 """Real peers join and take over a job on one machine, without root, namespaces or any other program."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,8 +1,6 @@
 """Devices that have a controller in several versions: no two of them mix in a step, and only compatible ones in a job,
 whoever leads it and whoever is upgraded meanwhile."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

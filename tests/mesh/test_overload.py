@@ -1,7 +1,5 @@
 """Late peers slow a job, and never fail it."""
 
-from __future__ import annotations
-
 import time
 
 import psutil

@@ -1,7 +1,5 @@
 """The page of `meshwit dashboard` in a real browser, on devices that work together."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The dashboard in a real browser means what the command line means. Screenshots remain in the test's folder."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

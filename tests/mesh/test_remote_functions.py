@@ -1,7 +1,5 @@
 """A caller's functions run on all devices of its owner, and on no others."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

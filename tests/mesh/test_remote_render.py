@@ -1,7 +1,5 @@
 """An artist's device without Blender sends a scene with its files, and gets the frames from one that has it."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Frames finished while the submitter is away are saved as soon as it returns."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

@@ -3,8 +3,6 @@
 Functions use the C library where they probe the sandbox, since the file guard would stop Python's own calls first.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """A device stays one member while its peer starts, and while the service replaces that peer."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """People, the queue, schedules, limits and usage through the commands, on two hosts."""
 
-from __future__ import annotations
-
 import csv
 import json
 from datetime import date, timedelta

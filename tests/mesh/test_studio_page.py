@@ -1,7 +1,5 @@
 """The dashboard of a studio in a real browser. Screenshots of each view remain in the test's folder."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

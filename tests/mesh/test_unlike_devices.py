@@ -1,7 +1,5 @@
 """Jobs on two real peers of which each has a library, and a label, that the other lacks."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Devices join and link although they have many interfaces, shared addresses and VPNs, and another mesh is nearby."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import re

@@ -1,7 +1,5 @@
 """`meshwit update` between real installations."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

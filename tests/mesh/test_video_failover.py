@@ -3,8 +3,6 @@
 Every frame's pixels are compared with those of a film made in peace. What was recorded is not rendered again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

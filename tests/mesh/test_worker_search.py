@@ -1,7 +1,5 @@
 """Real peers with a view of two members: a leader finds the others in the directory."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

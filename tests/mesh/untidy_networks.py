@@ -1,7 +1,5 @@
 """Networks as studios have them: a model that says who reaches whom, and namespaces that are wired like it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

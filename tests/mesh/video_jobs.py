@@ -1,7 +1,5 @@
 """Renders a video on a mesh: the devices, the script and the job's progress."""
 
-from __future__ import annotations
-
 import hashlib
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Device events are reported to the owner once, with a hint."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What a running peer notices of its device: controllers that were replaced since it started."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Which unfinished jobs count as earlier runs of a new one."""
 
-from __future__ import annotations
-
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.peer.jobs.earlier_runs import same_runs
 from meshwit.peer.replication.records import Content, JobSpec

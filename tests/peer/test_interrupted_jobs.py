@@ -1,7 +1,5 @@
 """Interrupted jobs resume when enough devices return, unless they need a decision or keep failing."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

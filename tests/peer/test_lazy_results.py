@@ -1,7 +1,5 @@
 """Results that stay encoded or in columns at the leader reach activities, outcomes and other leaders unchanged."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

@@ -1,11 +1,9 @@
 """A peer answers others while it compiles a long script, begins the job, and runs what is quick."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import pytest
@@ -19,10 +17,9 @@ from meshwit.peer.jobs.job_requests import JobRequests
 from meshwit.plugins.discovery import installed
 
 LINES = 10_000
-T = TypeVar("T")
 
 
-async def turns_during(work: Coroutine[Any, Any, T]) -> tuple[int, T]:
+async def turns_during[T](work: Coroutine[Any, Any, T]) -> tuple[int, T]:
     """How often the loop turned until the work was done, and its result."""
     task = asyncio.create_task(work)
     turns = 0

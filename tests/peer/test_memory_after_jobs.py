@@ -1,7 +1,5 @@
 """Memory of peers after jobs that they led, stood by for or worked for: counts of objects, no sizes in bytes."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import subprocess

@@ -1,7 +1,5 @@
 """A leader holds the values that its script holds, within limits: not all that ever passed through it."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import tracemalloc

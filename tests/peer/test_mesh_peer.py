@@ -1,7 +1,5 @@
 """Whole peers over real sockets: they join in every way, know each other, leave, and come back."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Message router: workers stop working for a deposed leader."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from meshwit.model.ids import PeerId

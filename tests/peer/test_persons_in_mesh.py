@@ -1,7 +1,5 @@
 """Persons among whole peers over real sockets: whose each device is, and whose functions run where."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path

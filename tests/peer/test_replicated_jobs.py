@@ -1,11 +1,9 @@
 """Jobs that outlive their leader: stored, resumed, taken over, and released from memory after their end."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 
@@ -123,7 +121,7 @@ Job:Main(String:folder, String:gate)
 """
 
 
-Run: TypeAlias = Callable[[str, Callable[[JobEngine, ReplicatedJobs], Awaitable[Any]]], Any]
+type Run = Callable[[str, Callable[[JobEngine, ReplicatedJobs], Awaitable[Any]]], Any]
 
 
 @pytest.fixture

@@ -1,7 +1,5 @@
 """A resumed job does again what failed and what rests on it, and nothing else."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """An idle peer removes the temporary files of worker processes that have ended."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

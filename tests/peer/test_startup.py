@@ -1,7 +1,5 @@
 """Start of a peer: its name, its port, and a start that is cancelled."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Runs many cases as one job with `--cache`, each in a folder of its own, and compares them with a shell."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

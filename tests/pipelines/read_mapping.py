@@ -1,7 +1,5 @@
 """A Snakemake workflow that maps generated reads with bwa and samtools."""
 
-from __future__ import annotations
-
 import random
 
 SNAKEFILE = """

@@ -1,7 +1,5 @@
 """`meshwit exec` behaves like the command itself: each line also runs without it, and must give the same."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 

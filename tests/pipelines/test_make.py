@@ -4,8 +4,6 @@ For third-party projects, set `MESHWIT_TEST_SOURCES` to a folder in which `apt-g
 libsigsegv` has run.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

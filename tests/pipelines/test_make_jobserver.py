@@ -3,8 +3,6 @@
 `MESHWIT_TEST_NEW_MAKE` names such a make, if the installed one is older.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Perl expressions, `--plus`, records, pacing and `-j` above the slots, mostly compared with GNU parallel."""
 
-from __future__ import annotations
-
 import itertools
 import shutil
 

@@ -1,7 +1,5 @@
 """A command is plain only if its text shows all that the shell does."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

@@ -1,7 +1,5 @@
 """Only its caller can send a program input and signals."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """`--cache` gives the result of running again, and skips the run where it can."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

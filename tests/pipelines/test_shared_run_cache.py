@@ -1,7 +1,5 @@
 """The devices of one person share the run cache, and nobody else does."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.files.blob_store import BlobStore

@@ -1,7 +1,5 @@
 """`snakemake --executor meshwit` against local runs, with devices that have neither the files nor the programs."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib.util
 import json

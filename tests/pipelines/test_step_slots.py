@@ -1,7 +1,5 @@
 """Which steps of a build start here, and which on other devices."""
 
-from __future__ import annotations
-
 import time
 
 from meshwit.client.builds.step_slots import StepClaim, StepSlots

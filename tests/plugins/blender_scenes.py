@@ -3,8 +3,6 @@
 `MESHWIT_TEST_BLENDER` names another one, as `MESHWIT_BLENDER` does: `bpy` for the package.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import textwrap

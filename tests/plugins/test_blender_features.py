@@ -1,7 +1,5 @@
 """Assets, simulation zones, projects and colour configurations render elsewhere as they do in the artist's Blender."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The stored version and features of a Blender follow updates that leave the file of its command unchanged."""
 
-from __future__ import annotations
-
 import json
 import sys
 

@@ -1,7 +1,5 @@
 """Which Blender saved a file, and which one of a device opens it."""
 
-from __future__ import annotations
-
 import gzip
 import runpy
 import sys

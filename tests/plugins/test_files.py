@@ -1,7 +1,5 @@
 """The controller Files: reads, writes, finds and hashes files, only inside the allowed folders."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Baked caches are sent per frame, and each frame equals a local render with all caches."""
 
-from __future__ import annotations
-
 import shutil
 import zipfile
 

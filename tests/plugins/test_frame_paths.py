@@ -1,7 +1,5 @@
 """Frames are saved only to the scene's output paths, and recognised later."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

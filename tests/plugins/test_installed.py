@@ -1,7 +1,5 @@
 """Controllers that are installed as packages: a faulty one costs only itself, versions of a replaced one never mix."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

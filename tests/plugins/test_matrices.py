@@ -1,7 +1,5 @@
 """Matrices and vectors: conversions, encodings, and every operation compared with numpy and scipy."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from typing import Any

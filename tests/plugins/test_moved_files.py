@@ -1,7 +1,5 @@
 """Files.Copy, Move and Delete: what they do, and what they never do to other files."""
 
-from __future__ import annotations
-
 import datetime
 import errno
 import os

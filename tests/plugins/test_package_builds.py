@@ -1,7 +1,5 @@
 """Builds are equal exactly if the packages have the same contents, however they were installed."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

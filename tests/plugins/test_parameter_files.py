@@ -1,7 +1,5 @@
 """File parameters take the same names and patterns from the command line, a working folder and an upload."""
 
-from __future__ import annotations
-
 import glob
 
 import pytest

@@ -1,7 +1,5 @@
 """Programs of the device are found where they are installed, started once and asked; their complaints are passed on."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The functions that may be called by name, and those that may not, on a device that allows some packages."""
 
-from __future__ import annotations
-
 import math
 import os
 import pickle

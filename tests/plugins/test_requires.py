@@ -1,7 +1,5 @@
 """The requirements of activities: the decorators, and their combination."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.plugins import (

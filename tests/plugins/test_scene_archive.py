@@ -1,7 +1,5 @@
 """Scenes travel with the files that they use: what another device renders is what Blender renders at home."""
 
-from __future__ import annotations
-
 import io
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Frames of a scene are the files that Blender writes at home: names, formats, pixels."""
 
-from __future__ import annotations
-
 import itertools
 
 import numpy as np

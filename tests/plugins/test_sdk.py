@@ -1,7 +1,5 @@
 """The controller SDK: activities from a class with annotated methods, and errors for a wrong one."""
 
-from __future__ import annotations
-
 import decimal
 import inspect
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """An activity that reads one file sees the same name on every device."""
 
-from __future__ import annotations
-
 import pytest
 
 import meshwit

@@ -1,7 +1,5 @@
 """Tables as other programs write and compress them, and files that are not tables."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import io

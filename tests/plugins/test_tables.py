@@ -1,7 +1,5 @@
 """The controller Table: tables as people and spreadsheets save them come out the same, or say what is unclear."""
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import random

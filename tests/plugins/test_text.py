@@ -1,7 +1,5 @@
 """Text: words and counts, patterns, joining, splitting and formatting."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Controller packages are built in place and list their controllers."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

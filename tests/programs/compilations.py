@@ -1,7 +1,5 @@
 """Checks of `meshwit-cc` that hold with and without a file view."""
 
-from __future__ import annotations
-
 from tests.mesh.devices import wait_for
 
 ELSEWHERE = "export MESHWIT_CC_REQUIRES='not home'; "

@@ -1,7 +1,5 @@
 """Shells for tests of `meshwit each`."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

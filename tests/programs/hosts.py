@@ -1,7 +1,5 @@
 """Runs shell lines that use `meshwit each`, on one device or in a mesh without a shared disk."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Slurm, Dask, Ray and sshd on a host of the lab. Each function returns the arguments for `meshwit cluster add`."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

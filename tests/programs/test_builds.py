@@ -1,7 +1,5 @@
 """`meshwit-cc` gives what the compiler gives."""
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil

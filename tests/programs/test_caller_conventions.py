@@ -3,8 +3,6 @@
 An exFAT card stands in for the disk of a Mac: it ignores case, while Python's patterns respect it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 

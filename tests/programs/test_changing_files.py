@@ -1,7 +1,5 @@
 """A file of the caller changes at each possible moment while a function's process fetches it."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Temporary peers on real clusters, and the rules by which they start."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Which systems may run a command, given the tools that it uses."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.named_paths.command_needs import CommandNeeds

@@ -1,7 +1,5 @@
 """Studies, real programs and failures, through the command line, scripts and Python."""
 
-from __future__ import annotations
-
 import contextlib
 import csv
 import json

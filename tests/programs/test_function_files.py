@@ -1,7 +1,5 @@
 """Python functions use the caller's folder on a host that has no access to it."""
 
-from __future__ import annotations
-
 import textwrap
 
 import pytest

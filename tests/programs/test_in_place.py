@@ -1,7 +1,5 @@
 """In a folder that is too large to copy, runs work in place and side by side. These tests need no shell."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """While the caller's device works in a large folder itself, other devices get their runs in copies."""
 
-from __future__ import annotations
-
 import json
 import re
 import tempfile

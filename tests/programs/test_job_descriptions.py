@@ -1,7 +1,5 @@
 """What meshwit says about a job of programs: its command, and the devices that it does not use."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

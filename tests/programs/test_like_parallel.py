@@ -1,7 +1,5 @@
 """The same line gives the same stdout, exit code and files with `meshwit each` and with GNU parallel."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

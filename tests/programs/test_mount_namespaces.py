@@ -1,7 +1,5 @@
 """A caller that sees other files than its peer gets the result of its own shell, or a refusal with the reason."""
 
-from __future__ import annotations
-
 import shlex
 import tempfile
 from pathlib import Path

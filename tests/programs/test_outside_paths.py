@@ -1,7 +1,5 @@
 """Python functions and the caller's hidden and temporary files, on hosts that have them under the same paths."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import textwrap

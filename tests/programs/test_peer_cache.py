@@ -1,7 +1,5 @@
 """A command whose variables name another cache folder than its peer's, as under cron, still exchanges files with it."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """A resumed job gives the files of a plain loop, whatever its unfinished runs have left."""
 
-from __future__ import annotations
-
 import re
 import signal
 import tempfile

@@ -1,7 +1,5 @@
 """What a run sees of the folder, and what becomes of its changes. Both ends are in this process."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The worker pool of a command that has no peer."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -4,8 +4,6 @@ The second device stands in for that system: meshwit takes it for Android, and i
 manual of macOS documents for its own.
 """
 
-from __future__ import annotations
-
 import os
 
 import pytest

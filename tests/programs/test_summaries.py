@@ -1,7 +1,5 @@
 """The messages of real jobs on two devices, counted line by line. `tests/cli/test_closing_lines.py` has the wording."""
 
-from __future__ import annotations
-
 import re
 import signal
 

@@ -1,7 +1,5 @@
 """`meshwit train` and the training examples, on hosts without a shared disk."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from importlib.util import find_spec

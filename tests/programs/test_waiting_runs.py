@@ -1,7 +1,5 @@
 """Runs that wait for a slot get what an earlier run has missed, instead of missing it too."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

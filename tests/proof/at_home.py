@@ -1,7 +1,5 @@
 """What Blender makes of the scenes on the artist's device, and how the files of frames look. Runs inside Blender."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Parts of the scenes of the proof. Runs inside Blender."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import os

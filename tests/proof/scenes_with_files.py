@@ -1,7 +1,5 @@
 """Scenes that use other files, one for each kind. Runs inside Blender."""
 
-from __future__ import annotations
-
 import array
 import os
 import shutil

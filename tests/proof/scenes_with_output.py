@@ -1,7 +1,5 @@
 """Scenes that want their frames in a special way, one for each. Runs inside Blender."""
 
-from __future__ import annotations
-
 from tests.proof.parts import COLOURS, built_with, compositor, plane, strips_of
 
 

@@ -1,7 +1,5 @@
 """Scenes with simulations, which no device can begin in the middle. Runs inside Blender."""
 
-from __future__ import annotations
-
 from tests.proof.parts import plane
 from tests.proof.scenes_with_files import smoke
 

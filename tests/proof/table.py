@@ -1,7 +1,5 @@
 """The scenes of the proof, and how their frames are compared."""
 
-from __future__ import annotations
-
 import inspect
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ The artist's device sends and lets the other one render, which does not see the 
 artist's device has the other one read the scene, too. `scenes_with_*` are the scenes.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

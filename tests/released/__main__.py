@@ -4,8 +4,6 @@ It builds the code of that commit, notes its surfaces, and has three devices lea
 open. About two minutes; then look at the new folder and commit it.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

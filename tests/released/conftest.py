@@ -1,7 +1,5 @@
 """Released code for all tests of this folder, unpacked once."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

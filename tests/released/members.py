@@ -1,7 +1,5 @@
 """Devices of one mesh that run different versions of meshwit."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -129,7 +129,7 @@ def signature_text(called: Any) -> str:
     """Parameters without annotations; a default that is no literal is `...`."""
     try:
         signature = inspect.signature(called)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return UNKNOWN
     shown = [
         parameter.replace(
@@ -146,7 +146,7 @@ def is_literal(value: Any) -> bool:
     """True if the text of the value is Python that gives it again."""
     try:
         ast.literal_eval(repr(value))
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return False
     return True
 

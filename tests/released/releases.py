@@ -9,8 +9,6 @@ Each release has a folder here, named by its commit:
     home.tar.gz      homes of three devices that it made, see `stored_home.py`
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

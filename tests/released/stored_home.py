@@ -8,8 +8,6 @@
 Some jobs are completed, and keep their results for `KEPT_DAYS`. One is paused between its two steps.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import tarfile

@@ -1,7 +1,5 @@
 """Arrows take the steps, paths and random seeds that they took in release f2d1104, so that its jobs replay."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

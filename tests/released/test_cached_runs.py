@@ -1,7 +1,5 @@
 """Runs that the first release with a cache has stored are still restored, under their own conditions."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.file_view.user_hosts import desk_of

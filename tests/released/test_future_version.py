@@ -1,7 +1,5 @@
 """Every release works with today's code under a much higher version number, since peers compare only a protocol."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

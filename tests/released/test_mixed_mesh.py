@@ -1,7 +1,5 @@
 """Peers of each release and of today are one mesh: they join, share jobs, and take over from each other."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

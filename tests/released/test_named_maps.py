@@ -1,7 +1,5 @@
 """Named maps work between today's code and the programs and peers of 2013aef."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.file_view.user_hosts import desk_of

@@ -1,7 +1,5 @@
 """Persons on separate hosts, beside a peer of each release that knows of none and still accepts everybody."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What a release has pickled still loads, and every release loads the scripts that are pickled today."""
 
-from __future__ import annotations
-
 import copy
 import os
 import pickle

@@ -1,7 +1,5 @@
 """`meshwit each` works between today's code and the first release that had it, in both directions."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.accounts import NO_RECALL

@@ -1,7 +1,5 @@
 """Python calls work in both directions between today's code and f2d1104, though pickles name modules that moved."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """docs/reference/storage.md lists each file that releases have stored, and releases can open today's records."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Homes that each release has left on disk open whole: identity, members, jobs, results, blobs and scores."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

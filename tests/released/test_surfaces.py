@@ -1,7 +1,5 @@
 """Each release's Python names, commands, activities, messages and control routes are offered by the code of today."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 

@@ -1,7 +1,5 @@
 """Long generated tables, which are read by column, give the values that release f2d1104 read cell by cell."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -3,8 +3,6 @@
 So it is after an upgrade while the old peer still runs, and where a program runs on that was started before.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

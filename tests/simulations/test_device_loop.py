@@ -1,7 +1,5 @@
 """Asyncio loop of a simulated process: callbacks and timers run by the clock of its device, while the process lives."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

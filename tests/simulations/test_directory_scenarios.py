@@ -1,7 +1,5 @@
 """Short runs of the directory's scenarios: they reach their targets, and the same seed gives the same run."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Engine of simulations: order of events, time, random numbers by name, and a hash that identifies a run."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """Peers of a mesh that is formed at once have the same views as after forming it by messages."""
 
-from __future__ import annotations
-
 from meshwit.gossip.config import GossipConfig
 from meshwit.model.ids import id_bytes
 from simulations.engine import Simulation

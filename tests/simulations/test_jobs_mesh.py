@@ -1,8 +1,6 @@
 """Mesh of simulated peers with jobs: the product's gossip and links find, lose and restore members over the simulated
 network."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

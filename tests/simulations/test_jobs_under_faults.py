@@ -1,7 +1,5 @@
 """Jobs whose leaders, standbys and workers fail in many ways end with the right outcome, in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 
 from simulations.known_seeds import KNOWN_SEEDS

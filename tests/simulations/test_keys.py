@@ -1,7 +1,5 @@
 """Simulated signatures accept and reject exactly the same messages as Ed25519."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest
@@ -26,7 +24,7 @@ class RealKey:
 def really_verify(public_key: bytes, message: bytes, signature: bytes) -> bool:
     try:
         Ed25519PublicKey.from_public_bytes(public_key).verify(signature, message)
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """Simulated network: each kind of fault has its effect, and the same seed gives the same run in any process."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

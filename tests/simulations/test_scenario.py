@@ -1,7 +1,5 @@
 """Figures and targets: a target counts as reached only with a measured value within its limit."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

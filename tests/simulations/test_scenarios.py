@@ -3,8 +3,6 @@
 The full ones, over many seeds and hours, are played by `python -m simulations`.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Grid steps in virtual time, in a short version: each target is reached, and a seed is one run."""
 
-from __future__ import annotations
-
 import random
 
 import numpy as np

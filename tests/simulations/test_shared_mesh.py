@@ -1,7 +1,5 @@
 """The queue's rules, with real task hosts and schedulers in virtual time."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Asyncio loop in virtual time, and its network of datagrams."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

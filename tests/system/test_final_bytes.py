@@ -1,7 +1,5 @@
 """No byte is special at the end of a file. On Windows, a file that is opened in text mode loses a final 0x1A."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

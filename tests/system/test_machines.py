@@ -1,7 +1,5 @@
 """Several machines that share one home folder."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Child processes: their ids, their locks, and the wait for slow starts."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

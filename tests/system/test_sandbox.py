@@ -4,8 +4,6 @@ A probe touches only files, sockets and processes that the test has made. Each a
 must succeed, so a typing error cannot pass for confinement.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Where the files of tasks go if a temporary folder is unfit for them."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """What a login service lacks on Windows and macOS, as far as Wine and Linux can show it."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

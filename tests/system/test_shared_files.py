@@ -1,7 +1,5 @@
 """Files that are replaced while others read them."""
 
-from __future__ import annotations
-
 import os
 import random
 import threading

@@ -1,7 +1,5 @@
 """A device with work holds the inhibitors of logind and of the desktops, here on a private D-Bus."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

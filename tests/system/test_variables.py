@@ -1,7 +1,5 @@
 """Which of a caller's variables a task gets on another device."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

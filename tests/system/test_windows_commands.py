@@ -1,7 +1,5 @@
 """Commands that are typed or run on Windows. The rules for text are checked on every system."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -8,8 +8,6 @@ Arguments after `--` select other tests for that interpreter, and skip the scena
 in `-k power`.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -3,8 +3,6 @@
 It runs on the caller's device, below the home folder, and prints a report as JSON.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

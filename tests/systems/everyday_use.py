@@ -3,8 +3,6 @@
 Only `python -m tests.systems windows --full` runs this file. It takes a quarter of an hour for each caller.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

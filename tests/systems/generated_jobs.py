@@ -3,8 +3,6 @@
 This module runs on the caller's system, and uses nothing of meshwit. Each task of a job writes only its own files.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import random

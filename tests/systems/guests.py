@@ -1,7 +1,5 @@
 """Devices of the test network that run another system: Windows under Wine, ARM64 under qemu, an imitated Android."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -3,8 +3,6 @@
 It reads one request per line as JSON, with the name and arguments of a method of `Comparison`, and prints the result.
 """
 
-from __future__ import annotations
-
 import faulthandler
 import hashlib
 import json

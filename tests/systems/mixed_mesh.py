@@ -1,7 +1,5 @@
 """A Linux device and a Windows device of one owner."""
 
-from __future__ import annotations
-
 import contextlib
 from functools import partial
 

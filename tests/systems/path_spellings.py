@@ -3,8 +3,6 @@
 Only `python -m tests.systems windows` collects this file.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.client.test_path_spellings import check_outcomes, place_program

@@ -3,8 +3,6 @@
 Only `python -m tests.systems windows` collects this file.
 """
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -3,8 +3,6 @@
 Only `python -m tests.systems windows` collects this file. The tests need the packages of `--full`.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """A mesh of this machine and a device with another system. Only `python -m tests.systems` collects this file."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

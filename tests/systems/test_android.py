@@ -1,7 +1,5 @@
 """Android, by the imitation in `termux`. `python -m tests.systems android` runs more scenarios with it."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A caller and a worker in one process, whose runs are real programs. It works on every system, without a shell."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Power cuts as copies of a mounted disk image. A copy lacks all that the kernel has not written yet."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import itertools

@@ -4,8 +4,6 @@ A command is a few operations on the run's own files. It reads shared files, and
 paths are computed when it runs, as a program's would be, so that reading the command does not reveal them.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import random

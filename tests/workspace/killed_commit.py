@@ -1,7 +1,5 @@
 """Applies one generated attempt to a folder, in a child process that can be killed at any system call."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -1,7 +1,5 @@
 """A cleaner of old files never deletes the originals of a copy. `find` plays the cleaner, as on many servers."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

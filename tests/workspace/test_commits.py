@@ -1,7 +1,5 @@
 """A run's changes are applied once or not at all, whenever the process is killed, and can be undone."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -3,8 +3,6 @@
 These tests also run under Wine. On Linux, the other systems are imitated by taking away what they lack.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import json

@@ -1,7 +1,5 @@
 """The path of a copy becomes that of the original, between systems and in every style."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import PurePosixPath, PureWindowsPath

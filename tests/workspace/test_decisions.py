@@ -1,7 +1,5 @@
 """The cores: which attempts count, and where the others are repeated."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

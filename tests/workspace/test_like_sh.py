@@ -1,7 +1,5 @@
 """Generated jobs give the output and files of plain `sh`, on one device and on two that share nothing."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Which paths are live, and what the journal keeps of a file that changes many times."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import sys

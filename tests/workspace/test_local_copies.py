@@ -1,7 +1,5 @@
 """What keeps the caller's device from copying a folder, and what must not. Linux imitates Windows and macOS here."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

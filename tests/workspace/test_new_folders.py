@@ -1,7 +1,5 @@
 """A new folder is committed whole, and each of its files can still be undone and recovered."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

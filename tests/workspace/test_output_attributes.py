@@ -1,7 +1,5 @@
 """Outputs get the rights and attributes that they would get without meshwit, on the disks that people use."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import struct

@@ -1,7 +1,5 @@
 """Without a view, the paths that a command names reach a worker however they are spelled. `sh` gives the results."""
 
-from __future__ import annotations
-
 import io
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The kinds of path, the table behind them, and what follows for tool state, lenders and summaries."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """After a power cut at any system call of a commit, a recovery or an undo, a run is whole or absent."""
 
-from __future__ import annotations
-
 import os
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """A folder is sent ahead, changed elsewhere and delivered."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -1,7 +1,5 @@
 """`meshwit undo` restores all that a job has changed, or says what is missing and fails."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

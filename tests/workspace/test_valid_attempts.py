@@ -1,7 +1,5 @@
 """Commands that depend on more than they name give the result of a shell, on one device and on two."""
 
-from __future__ import annotations
-
 import csv
 import itertools
 import os

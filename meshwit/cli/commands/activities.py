@@ -1,8 +1,6 @@
 """`meshwit activities`: list the activities and types of the installed controllers, with signatures and
 documentation."""
 
-from __future__ import annotations
-
 import fnmatch
 import json
 import sys

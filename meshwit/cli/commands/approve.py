@@ -1,7 +1,5 @@
 """`meshwit approve`: admit a pending device after comparing the two words shown on both."""
 
-from __future__ import annotations
-
 import json
 import sys
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`meshwit attach`: follow a running job, wherever it was started."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

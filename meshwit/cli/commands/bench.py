@@ -1,7 +1,5 @@
 """`meshwit bench`: measure the speed of this device, or show the last measurement."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """`meshwit blender`: install the Blender add-on on this device."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

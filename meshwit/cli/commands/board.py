@@ -1,7 +1,5 @@
 """`meshwit board`: host a board on this device."""
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated
 

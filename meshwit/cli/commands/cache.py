@@ -1,7 +1,5 @@
 """`meshwit cache`: show and prune what meshwit stores on this device."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`meshwit cancel`: cancel a job."""
 
-from __future__ import annotations
-
 import json
 import sys
 

@@ -1,8 +1,6 @@
 """`meshwit check`: report script errors and warnings as text or JSON. They are the command's output, so they go to
 stdout."""
 
-from __future__ import annotations
-
 import json
 import sys
 from typing import TYPE_CHECKING, Annotated, Any

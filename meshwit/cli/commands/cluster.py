@@ -1,7 +1,5 @@
 """`meshwit cluster`: start peers on an existing cluster while work is waiting."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import shlex

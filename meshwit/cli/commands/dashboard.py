@@ -1,7 +1,5 @@
 """`meshwit dashboard`: open the dashboard for the mesh and its jobs."""
 
-from __future__ import annotations
-
 import json
 import webbrowser
 from textwrap import wrap

@@ -1,7 +1,5 @@
 """`meshwit device`: show or set when your devices work for others, and with how much."""
 
-from __future__ import annotations
-
 import time
 from typing import Annotated
 

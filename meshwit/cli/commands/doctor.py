@@ -1,7 +1,5 @@
 """`meshwit doctor`: find out why devices do not see each other, and how to solve it."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import sys

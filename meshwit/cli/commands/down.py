@@ -1,7 +1,5 @@
 """`meshwit down`: stop the peer of this device."""
 
-from __future__ import annotations
-
 import json
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`meshwit drain`: take a device out of service, or return it."""
 
-from __future__ import annotations
-
 import json
 from typing import Annotated
 

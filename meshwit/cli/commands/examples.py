@@ -1,7 +1,5 @@
 """`meshwit examples`: list the example scripts that ship with meshwit, or copy one into a folder."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """`meshwit exchange`: partners, boards and blocks."""
 
-from __future__ import annotations
-
 import sys
 import time
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`meshwit expel NAME`: permanently remove another device from the mesh."""
 
-from __future__ import annotations
-
 import json
 import sys
 from typing import Annotated

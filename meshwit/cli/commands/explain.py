@@ -1,7 +1,5 @@
 """`meshwit explain`: explain a job's state or an item's placement."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Annotated
@@ -77,7 +75,7 @@ def explain_placement(job: str, item: int | None, home: Path | None, on: str) ->
             lines = client.explain(meant, item and item - first)
             if item and first:
                 lines = [line.replace(f"item {item - first}", f"run {item}") for line in lines]
-    except (CommandError, PeerError):  # peers do not keep the jobs of `each` and of Python calls
+    except CommandError, PeerError:  # peers do not keep the jobs of `each` and of Python calls
         if not (meant := attempt_log.find_logged_job(meant)):
             raise
         lines = []

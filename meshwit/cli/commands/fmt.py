@@ -1,7 +1,5 @@
 """`meshwit fmt`: format scripts in place."""
 
-from __future__ import annotations
-
 import difflib
 import sys
 from typing import Annotated

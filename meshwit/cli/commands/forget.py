@@ -1,7 +1,5 @@
 """`meshwit forget NAME`: remove an absent peer from the list."""
 
-from __future__ import annotations
-
 import json
 import sys
 from typing import Annotated

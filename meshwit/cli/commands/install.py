@@ -1,7 +1,5 @@
 """`meshwit install`: install a controller package on all of the user's devices."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`meshwit invite`: create a short join code, or a long token for unattended devices."""
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`meshwit items`: list, watch, requeue and skip the items of a job."""
 
-from __future__ import annotations
-
 import codecs
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """`meshwit jobs`: list the mesh's running and recently finished jobs."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import time

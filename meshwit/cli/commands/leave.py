@@ -1,7 +1,5 @@
 """`meshwit leave`: permanently remove this device from its mesh."""
 
-from __future__ import annotations
-
 import json
 import sys
 

@@ -1,7 +1,5 @@
 """`meshwit lend`: lend the idle time of your devices to other meshes."""
 
-from __future__ import annotations
-
 import math
 import sys
 import time

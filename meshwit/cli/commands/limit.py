@@ -1,7 +1,5 @@
 """`meshwit limit`: set or lift this device's limit on concurrent tasks."""
 
-from __future__ import annotations
-
 import json
 import sys
 from typing import Annotated

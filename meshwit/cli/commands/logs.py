@@ -1,7 +1,5 @@
 """`meshwit logs`: show a job's task output, retries and failures."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

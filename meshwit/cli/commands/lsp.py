@@ -1,7 +1,5 @@
 """`meshwit lsp`: the language server for scripts."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import TYPE_CHECKING, Annotated

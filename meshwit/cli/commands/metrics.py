@@ -1,7 +1,5 @@
 """`meshwit metrics`: mesh and job metrics for Prometheus."""
 
-from __future__ import annotations
-
 from meshwit.cli.command_line import CommandLine
 from meshwit.cli.local_peer import Home, On, report_errors
 from meshwit.client.device.local_peer import connect_to_peer

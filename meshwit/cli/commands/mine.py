@@ -3,8 +3,6 @@
 Members choose their own names, so an interactive user compares the id with the one on the other device.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from typing import Annotated

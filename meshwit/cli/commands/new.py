@@ -1,7 +1,5 @@
 """`meshwit new controller NAME`: create a package with a controller that installs and passes its own test."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Annotated

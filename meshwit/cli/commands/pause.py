@@ -1,7 +1,5 @@
 """`meshwit pause`: finish the running tasks of a job, and start no new ones."""
 
-from __future__ import annotations
-
 import json
 import sys
 

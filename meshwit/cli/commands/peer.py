@@ -1,7 +1,5 @@
 """`meshwit peer NAME`: all details of one peer."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`meshwit peers`: all members of the mesh, as the peer of this device knows them."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import time

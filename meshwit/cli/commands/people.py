@@ -1,7 +1,5 @@
 """`meshwit people`: list, invite, change and remove the people of the mesh."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`meshwit queue`: show each person's unfinished jobs in order, or change one."""
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`meshwit render`: render a Blender scene on all devices and save frames to its output path."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Annotated

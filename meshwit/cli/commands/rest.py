@@ -1,7 +1,5 @@
 """`meshwit rest`: temporarily stop accepting work from other devices."""
 
-from __future__ import annotations
-
 import json
 import sys
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`meshwit result`: print and write the results of a finished job, as `meshwit run` does."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`meshwit resume`: continue a job that is paused, has lost its leader, waits for a decision, or has failed items."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -4,8 +4,6 @@ Options and the parameters of the script share the command line: any option that
 parameter.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import math

@@ -1,7 +1,5 @@
 """`meshwit service`: start the peer whenever its owner logs in (systemd, launchd, Task Scheduler)."""
 
-from __future__ import annotations
-
 import importlib
 import json
 import os

@@ -1,7 +1,5 @@
 """`meshwit status`: the state of the mesh, or of one job, in a few lines."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated

@@ -1,7 +1,5 @@
 """`meshwit top`: the mesh and its jobs on a terminal, live."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import time

@@ -1,7 +1,5 @@
 """`meshwit train`: run a `torchrun` script on several devices."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import sys

@@ -1,7 +1,5 @@
 """`meshwit undo`: reverse what a job did to files."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """`meshwit up`: start a peer on this device. The first peer creates the mesh, the next ones join it."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import shlex
@@ -237,7 +235,7 @@ def _read_limits(text: str) -> SandboxLimits:
             field, parse = fields[name]
             given[field] = parse(value)
             is_valid = 0 < given[field] < 2**62
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             is_valid = False
         if not is_valid:
             hint = "for example, memory=2GiB,disk=10GiB,processes=256,time=6h"

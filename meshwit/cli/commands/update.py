@@ -1,7 +1,5 @@
 """`meshwit update`: bring this device's version to your other devices."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from meshwit.cli.command_line import Argument, CommandLine

@@ -1,7 +1,5 @@
 """`meshwit usage`: device hours by person, job, day or device."""
 
-from __future__ import annotations
-
 import csv
 import sys
 from datetime import date

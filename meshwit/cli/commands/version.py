@@ -1,7 +1,5 @@
 """`meshwit version`: show the versions of meshwit and Python."""
 
-from __future__ import annotations
-
 import json
 import platform
 from typing import Annotated

@@ -4,8 +4,6 @@ Each line has `time` (UTC), `level`, `source` (`mesh` or the logging module) and
 `peer`; errors add `traceback`. Job values, codes and keys are never logged.
 """
 
-from __future__ import annotations
-
 import logging
 import platform
 import traceback

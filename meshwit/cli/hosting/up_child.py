@@ -4,8 +4,6 @@ Reports progress to its parent as JSON lines on stdout, and errors on stderr, un
 user. It then closes both and writes to its log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Interactive and unattended prompts for joining a mesh."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

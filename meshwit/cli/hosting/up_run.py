@@ -1,7 +1,5 @@
 """Runs a peer in this process until a signal or a command stops it, and keeps its screen up to date."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

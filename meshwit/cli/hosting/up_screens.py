@@ -1,7 +1,5 @@
 """The output of a running peer: a live table, lines for a log, or JSON lines."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

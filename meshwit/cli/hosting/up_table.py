@@ -1,7 +1,5 @@
 """The live view of a mesh: the table of peers, devices that wait to join, and the next commands to type."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import Counter

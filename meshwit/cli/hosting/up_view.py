@@ -1,7 +1,5 @@
 """Before a peer starts: names the step that would give its device the file view, and offers to take Ubuntu's."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

@@ -1,7 +1,5 @@
 """Lay out rows of strings in columns that fit the terminal."""
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Record the incidents of a followed job."""
 
-from __future__ import annotations
-
 from meshwit import events
 from meshwit.cli.output.terminal import one_line
 from meshwit.cli.output.watching import Watcher

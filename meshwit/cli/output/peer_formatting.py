@@ -1,7 +1,5 @@
 """Format a peer's table row and details."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Prints progress for a log: a line per event, and the state of each step at intervals."""
 
-from __future__ import annotations
-
 import sys
 import threading
 

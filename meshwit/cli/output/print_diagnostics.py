@@ -1,7 +1,5 @@
 """Prints diagnostics on the terminal."""
 
-from __future__ import annotations
-
 import sys
 
 from meshwit.cli.output.terminal import wants_color

@@ -1,7 +1,5 @@
 """Build a followed job's state from its events, and format it. Prints nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

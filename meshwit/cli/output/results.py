@@ -1,7 +1,5 @@
 """Format a job's results as abbreviated lines of text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Print the final report of `meshwit run`: results on stdout, as text or JSON, and job state on stderr."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ output above.
 Shows only the newest steps, and as many workers as fit. No information is conveyed by colour alone.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

@@ -1,7 +1,5 @@
 """Text for the terminal: colour where it is supported, no control characters, short forms of numbers and durations."""
 
-from __future__ import annotations
-
 import os
 from typing import TextIO
 

@@ -1,7 +1,5 @@
 """Chooses the watcher of a job's events: a live view, lines for a log, JSON lines, or silence."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from contextlib import AbstractContextManager, nullcontext

@@ -1,7 +1,5 @@
 """Splits a gcc or clang command into preprocessing and compiling. Only known options are accepted. Pure."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

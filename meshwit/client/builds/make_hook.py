@@ -7,8 +7,6 @@ That must happen after the Makefile was read, which is when make expands `GPATH`
 Wherever the hook is not in effect, as in a Makefile that sets `GPATH`, make simply runs the recipes itself.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

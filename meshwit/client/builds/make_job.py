@@ -1,7 +1,5 @@
 """Runs make, and serves the launchers of its recipes as one job."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """The job of `meshwit-cc` for devices without a file view, which get preprocessed source."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decides from the text of a build step whether it may leave this device, and writes it as one command. Pure."""
 
-from __future__ import annotations
-
 import enum
 import os
 import re

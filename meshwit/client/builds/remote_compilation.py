@@ -4,8 +4,6 @@ Only includes and conditions are resolved here. Macros and comments remain, so w
 local compilation, except gcc's `-Wmisleading-indentation`.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

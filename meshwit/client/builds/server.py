@@ -4,8 +4,6 @@ The first launcher starts it with a listening socket. Compilations that follow e
 the peer, or when it has been idle for a while.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -5,8 +5,6 @@ it, and the choice between here and away is made in this process, by the schedul
 all other devices are one peer, and the leader chooses among them.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time

@@ -1,7 +1,5 @@
 """Runs the steps of one build: in file views on the mesh, or by their own launchers."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

@@ -1,7 +1,5 @@
 """Adds, lists and removes the clusters of this device's peer. All functions raise CommandError and PeerError."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import time

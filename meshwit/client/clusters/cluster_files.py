@@ -1,12 +1,10 @@
 """A cluster's settings and status, in a folder within the profile of its peer."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
@@ -14,7 +12,6 @@ from meshwit.peer.jobs.queue.cluster_nodes import NODE_FILE, ClusterNode
 from meshwit.peer.trust.private_files import save_private
 from meshwit.system import SYSTEM
 
-T = TypeVar("T")
 ClusterKind = Literal["slurm", "dask", "ray", "ssh"]
 
 
@@ -97,10 +94,10 @@ class ClusterFolder:
                 **SYSTEM.python_options(os.environ),
             )
 
-    def _read(self, name: str, kind: type[T]) -> T | None:
+    def _read[T](self, name: str, kind: type[T]) -> T | None:
         try:
             return msgspec.json.decode((self.path / name).read_bytes(), type=kind)
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             return None
 
 

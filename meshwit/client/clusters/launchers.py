@@ -1,7 +1,5 @@
 """Runs the scripts of temporary peers on each kind of cluster. Methods raise whatever the cluster's client raises."""
 
-from __future__ import annotations
-
 import inspect
 import math
 import os

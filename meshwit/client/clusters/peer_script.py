@@ -1,7 +1,5 @@
 """The shell script that starts one temporary peer. It holds secrets, so it is only ever passed as standard input."""
 
-from __future__ import annotations
-
 import base64
 import shlex
 from typing import Final

@@ -1,7 +1,5 @@
 """Decides when to submit and withdraw the peers of a cluster. Core."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Set
 from dataclasses import dataclass

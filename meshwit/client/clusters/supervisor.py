@@ -3,8 +3,6 @@
 It keeps the clusters' client libraries out of the peer, and ends its peers when that peer stops.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import re

@@ -3,8 +3,6 @@
 It leaves when it has been idle, shortly before its wall time, on a signal, or when nobody reads its output any more.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

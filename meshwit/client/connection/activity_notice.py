@@ -5,8 +5,6 @@ Errors are ignored. The request is built directly, because importing the client 
 else.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket
@@ -56,7 +54,7 @@ def first_running(home: Path | None = None, *, patient: bool = True) -> RuntimeF
     starting peer."""
     try:
         return next((found for _, found in runtime_file.list_running(home, patient=patient)), None)
-    except (OSError, RuntimeError):  # RuntimeError: a user without a home
+    except OSError, RuntimeError:  # RuntimeError: a user without a home
         return None
 
 

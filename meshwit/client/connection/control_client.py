@@ -4,14 +4,12 @@ The token is sent only to the port in a `control.json` of the user's own home fo
 ignored, since another program may listen on that port by now.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 import msgspec
@@ -57,7 +55,6 @@ else:
     job_event = lazy_module("meshwit.events")
     http_client, psutil = lazy_module("http.client"), lazy_module("psutil")
 
-A = TypeVar("A")
 
 ANSWER_BYTES_MAX: Final = 64 * 1024 * 1024
 ANSWER_TIMEOUT_S: Final = 5.0
@@ -283,7 +280,7 @@ class ControlClient:
             f"jobs/{quote(job, safe='')}/events?after={after}", decoder, idle_s or LONG_TIMEOUT_S
         )
 
-    def _stream_events(self, name: str, decoder: msgspec.json.Decoder[A], idle_s: float) -> Iterator[A | None]:
+    def _stream_events[A](self, name: str, decoder: msgspec.json.Decoder[A], idle_s: float) -> Iterator[A | None]:
         reader = EventReader(decoder)
         with self._connection(max(idle_s, ANSWER_TIMEOUT_S)) as connection:
             connection.connect()
@@ -293,14 +290,14 @@ class ControlClient:
             while True:
                 try:
                     text = response.read1(65536)
-                except (OSError, http_client.HTTPException, ValueError):
+                except OSError, http_client.HTTPException, ValueError:
                     return
                 if not text:
                     return
                 socket.settimeout(idle_s)
                 yield from reader.receive(text)
 
-    def retry_on_restart(self, ask: Callable[[], A]) -> A:
+    def retry_on_restart[A](self, ask: Callable[[], A]) -> A:
         """Send a request, retrying if the peer restarted to load an installation. A peer restarts only when idle,
         and accepts no work in the meantime."""
         while True:
@@ -327,17 +324,17 @@ class ControlClient:
 
     # --- HTTP ----------------------------------------------------------------------------------------------------
 
-    def call(self, route: str, form: type[A], body: dict[str, Any] | None = None) -> A:
+    def call[A](self, route: str, form: type[A], body: dict[str, Any] | None = None) -> A:
         """Get a route, or post a body to it. For routes whose types most commands need not import."""
         return self._get(route, form, LONG_TIMEOUT_S) if body is None else self._post(route, body, form, LONG_TIMEOUT_S)
 
-    def _get(self, name: str, form: type[A], timeout_s: float = ANSWER_TIMEOUT_S) -> A:
+    def _get[A](self, name: str, form: type[A], timeout_s: float = ANSWER_TIMEOUT_S) -> A:
         return self.retry_on_restart(lambda: self._call("GET", name, None, form, timeout_s))
 
-    def _post(self, name: str, body: dict[str, Any], form: type[A], timeout_s: float = ANSWER_TIMEOUT_S) -> A:
+    def _post[A](self, name: str, body: dict[str, Any], form: type[A], timeout_s: float = ANSWER_TIMEOUT_S) -> A:
         return self._call("POST", name, json.dumps(body).encode(), form, timeout_s)
 
-    def _call(self, method: str, name: str, body: bytes | None, form: type[A], timeout_s: float) -> A:
+    def _call[A](self, method: str, name: str, body: bytes | None, form: type[A], timeout_s: float) -> A:
         with self._connection(timeout_s) as connection:
             response = self._send_request(connection, method, name, body)
             answer = self._read_body(response)
@@ -380,7 +377,7 @@ class ControlClient:
         try:
             error = json.loads(answer)["error"]
             message, hint = str(error["message"]), str(error["hint"])
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             text = f"the program on that port is not a peer of this user: it answers {response.status}"
             raise NoAnswerError(text) from None
         if response.status == 401:

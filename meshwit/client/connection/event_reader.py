@@ -1,16 +1,13 @@
 """Parses the text of an event stream as it arrives in pieces (WHATWG HTML, Server-sent events)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 
 from meshwit.lazy import lazy_object
 from meshwit.peer.control.views import MeshEvent
 
-E = TypeVar("E")
 WAITING_BYTES_MAX: Final = 1024 * 1024
 """Limit for an unfinished event."""
 
@@ -18,7 +15,7 @@ WAITING_BYTES_MAX: Final = 1024 * 1024
 MESH_EVENTS: Final = lazy_object(lambda: msgspec.json.Decoder(MeshEvent))
 
 
-class EventReader(Generic[E]):
+class EventReader[E]:
     """Yields the events that a decoder reads, and None for each comment. Unknown events are skipped."""
 
     def __init__(self, decoder: msgspec.json.Decoder[E]) -> None:
@@ -38,5 +35,5 @@ class EventReader(Generic[E]):
                 continue
             try:
                 yield self._decoder.decode(data)
-            except (msgspec.DecodeError, UnicodeDecodeError):
+            except msgspec.DecodeError, UnicodeDecodeError:
                 continue

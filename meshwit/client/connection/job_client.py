@@ -4,14 +4,12 @@ A thread reads the peer's messages. If the connection closes before the job fini
 call hangs on a dead peer. The job continues without the client.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -56,8 +54,6 @@ if TYPE_CHECKING:
 else:
     logging = lazy_module("logging")
 
-R = TypeVar("R", Accepted, Planned)
-A = TypeVar("A", bound=Asked)
 OnEvent = Callable[[JobEvent], None]
 OnNotDone = Callable[[str, str], None]
 """Receives the reason why a request about the job failed, and a hint."""
@@ -299,7 +295,7 @@ def plan_job(client: ControlClient, plan: Plan) -> list[str]:
     return reply.lines
 
 
-def make_first_message(
+def make_first_message[A: Asked](
     kind: type[A], *, arguments: Sequence[object], codec: Codec, roots: Sequence[Path] = (), **fields: Any
 ) -> A:
     """The first message of a request.
@@ -320,7 +316,7 @@ def make_first_message(
 # --- the connection ----------------------------------------------------------------------------------------------
 
 
-def open_request(
+def open_request[R: (Accepted, Planned)](
     client: ControlClient, asked: Submit | Attach | Plan | OpenStream, form: type[R]
 ) -> tuple[WebSocket, R]:
     """The connection and response for an accepted request. Raises as `start_job`."""
@@ -356,7 +352,7 @@ def _connection_error(refusal: NotOpenedError) -> PeerError:
     try:
         error = json.loads(refusal.body)["error"]
         message, hint = str(error["message"]), str(error["hint"])
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return NoAnswerError(f"the program on that port is not a peer of this user: it answers {status}")
     if status == 404:
         return OtherVersionError("the peer of this device leads no jobs for others", "restart it: it is older")

@@ -1,7 +1,5 @@
 """Keeps a job from a peer that sees other files than its caller. Tasks get their files from the peer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 

@@ -3,8 +3,6 @@
 Each has a `waiting-<pid>.json` in the home folder. It includes the process start time, since PIDs are reused.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from functools import cache

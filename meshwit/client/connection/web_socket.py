@@ -4,8 +4,6 @@ Client libraries take longer to import than everything else a command needs to s
 continuously, so a slow consumer does not appear hung.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """`python -m meshwit.client.delivery PROFILE JOB`: the process that a peer starts to deliver a job."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from pathlib import Path

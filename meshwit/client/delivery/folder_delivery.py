@@ -1,7 +1,5 @@
 """Writes the recorded changes of a job to its own folder, or the files that it has left to another one."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from pathlib import Path

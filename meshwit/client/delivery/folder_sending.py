@@ -1,7 +1,5 @@
 """Prepares the folder of a job that must be able to continue without this device."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterable

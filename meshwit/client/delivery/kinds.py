@@ -1,7 +1,5 @@
 """Finds the code that writes the results of each kind of job."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final, Protocol
 

@@ -1,7 +1,5 @@
 """Stores the packages that a Python job needs on devices that outlast its submitter, as wheels."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -1,13 +1,11 @@
 """A job's recorded results, as any device of its owner reads them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -33,7 +31,6 @@ from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 from meshwit.workspace.commits.sync_groups import sync_all_groups
 from meshwit.workspace.entries import StoredContent
 
-T = TypeVar("T")
 POLL_S: Final = 0.1, 1.0
 """The pause after new records, and the longest."""
 UNAVAILABLE_S: Final = 30.0
@@ -115,7 +112,7 @@ class RecordedJob:
             self.peer.fetch(content.hash, content.size)
         self._checked.add(content.hash)
 
-    def read_details(self, form: type[T]) -> T:
+    def read_details[T](self, form: type[T]) -> T:
         """What the submitter has stored with `store_details`."""
         try:
             return msgspec.msgpack.decode(bytes(self.store.view((self.terms.details or ("",))[0])), type=form)

@@ -1,7 +1,5 @@
 """Finds out how long a stored job took, for its closing line."""
 
-from __future__ import annotations
-
 from meshwit.client.delivery.recorded_job import RecordedJob
 from meshwit.reporting.closing_line import JobTime
 

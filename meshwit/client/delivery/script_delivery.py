@@ -1,7 +1,5 @@
 """The `KindDelivery` of scripts: the changes to their folder, and the results that are files."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The `DeliveryTerms` of a script that is detached or scheduled."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The submitter's side of sending a job ahead."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

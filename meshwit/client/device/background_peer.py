@@ -1,7 +1,5 @@
 """Start a background peer and wait until it is ready, fails or needs user input."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import queue

@@ -1,7 +1,5 @@
 """Decide which jobs an installation would break. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec

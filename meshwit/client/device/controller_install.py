@@ -1,14 +1,12 @@
 """Install a controller package on all of the user's devices."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import tempfile
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from meshwit.client import console
 from meshwit.client.connection.control_client import ControlClient, first_peer
@@ -36,8 +34,6 @@ from meshwit.plugins.wheels import (
     requirements_of,
     verify_wheel,
 )
-
-T = TypeVar("T")
 
 OFFERED_BYTES_MAX: Final = 200 * 10**6
 """Larger dependencies are left to the index, since the others pass through memory."""
@@ -223,7 +219,7 @@ def _report_loaded(
     return list(broken)
 
 
-def _find_controller(by_reference: Mapping[str, T], wanted: str) -> T | None:
+def _find_controller[T](by_reference: Mapping[str, T], wanted: str) -> T | None:
     """The value for a controller with the package and class name of an entry point, whose module may only import it."""
     key = package_of(wanted), wanted.rpartition(":")[2]
     return next(

@@ -7,8 +7,6 @@ within `in_process_peer()`, and has left the mesh when that block ends. On a dev
 `peer_thread` runs it. Shell.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Find the devices on which a package can be replaced without breaking a job, and keep new jobs from starting."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -1,7 +1,5 @@
 """Permanently remove this device from its mesh."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Find and stop the running peer of this device."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import time

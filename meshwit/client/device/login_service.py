@@ -1,7 +1,5 @@
 """Install, remove and inspect the service that starts the peer at login."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import shlex

@@ -1,8 +1,6 @@
 """Create a controller package from templates with the fields `@controller@`, `@module@`, `@distribution@` and
 `@entry@`."""
 
-from __future__ import annotations
-
 import keyword
 import re
 from pathlib import Path

@@ -1,9 +1,7 @@
 """Look up a peer by name, id, or a unique prefix of either."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from meshwit.client.errors import CommandError
 from meshwit.lang.hints.name_suggestions import did_you_mean
@@ -24,10 +22,7 @@ class Named(Protocol):
     def name(self) -> str: ...
 
 
-N = TypeVar("N", bound=Named)
-
-
-def pick(name: str, candidates: Sequence[N], what: str = "peer is known") -> N:
+def pick[N: Named](name: str, candidates: Sequence[N], what: str = "peer is known") -> N:
     """The item that the name means.
 
     Args:

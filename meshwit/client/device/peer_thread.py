@@ -3,8 +3,6 @@
 The peer's modules are imported on this thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

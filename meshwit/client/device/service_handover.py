@@ -5,8 +5,6 @@ A second `meshwit up` becomes another member. The service must not, so it waits 
 installation leaves that peer running.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterator

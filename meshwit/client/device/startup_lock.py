@@ -4,8 +4,6 @@ A command holds the lock while its peer runs (see `device.in_process_peer`); `me
 responds.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import time

@@ -1,7 +1,5 @@
 """Reads the options of `meshwit up`, and writes them back as arguments for a background process or a service."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshwit.bench.capabilities import check_properties

@@ -1,7 +1,5 @@
 """Brings this device's meshwit to its owner's other devices, one at a time."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from typing import Final

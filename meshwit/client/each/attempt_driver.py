@@ -9,8 +9,6 @@ follows thousands of open runs with one queue. `launching.attached_job.AttachedJ
 relays its stdin and signals. Any thread may take the first three steps, but only one at a time may settle.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from functools import partial

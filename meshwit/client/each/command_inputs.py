@@ -1,7 +1,5 @@
 """From the arguments and input options of `meshwit each` to its command and runs."""
 
-from __future__ import annotations
-
 import codecs
 import itertools
 import os

@@ -1,7 +1,5 @@
 """A job of `meshwit each`, from its options to its summary."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import time

@@ -1,7 +1,5 @@
 """From the user's words to the command of a job, for the command line and for Python."""
 
-from __future__ import annotations
-
 import glob
 import os
 import re

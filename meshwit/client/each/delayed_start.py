@@ -1,7 +1,5 @@
 """Wait for `--at` and `--after`, in a job that this process must lead."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

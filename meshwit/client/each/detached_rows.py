@@ -1,7 +1,5 @@
 """`meshwit.each` with `detach`, `at` or `after`: a stored job whose rows are read later."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """`--detach` for a job that may need a process on this device: the command runs again in the background."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Input sources, and how they combine into the values of runs. The first source is read while runs start."""
 
-from __future__ import annotations
-
 import codecs
 import itertools
 import math
@@ -9,7 +7,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from meshwit.named_paths.shell_syntax import quote
 from meshwit.system import SYSTEM
@@ -21,7 +19,7 @@ FILLED_BYTES_MAX: Final = 30_000
 """`-X` fills a command up to this size. Any device may get the command, and Windows allows 32,767 characters with the
 program's path."""
 _BLANKS: Final = " \t\n\r\f\v"
-Record: TypeAlias = Sequence[str]
+type Record = Sequence[str]
 
 
 class InputSource(NamedTuple):

@@ -1,7 +1,5 @@
 """What the user learns about where runs work: at once, at the end of the job, or from `meshwit explain`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Final

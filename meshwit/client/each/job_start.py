@@ -1,7 +1,5 @@
 """Decides who leads an `each` job: the mesh, which needs no submitter, or a process on this device."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@ is compared with what was printed, and only what goes beyond that is added. If t
 printed, it is printed in full, and the job fails.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import io

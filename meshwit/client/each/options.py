@@ -1,7 +1,5 @@
 """The options of `meshwit each`, and the values that they take."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Writes the output of ended runs to stdout and stderr, each run in one piece, and then how they have ended."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """`meshwit.each`."""
 
-from __future__ import annotations
-
 import itertools
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence

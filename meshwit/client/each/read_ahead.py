@@ -1,7 +1,5 @@
 """Finds out whether the runs of a job have an end, without keeping those from it that are known."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The `KindDelivery` of `each`: the changes of its runs, their output, and the files that record them."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

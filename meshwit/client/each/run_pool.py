@@ -3,8 +3,6 @@
 Such a job needs no leader, scheduler or controller, and importing them would take longer than a short job.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -106,7 +104,7 @@ class PoolStream(Stream):
         reading = self._read_running(query)
         try:
             return asyncio.run_coroutine_threadsafe(reading, self._loop).result()
-        except (RuntimeError, CancelledError):  # the loop has ended
+        except RuntimeError, CancelledError:  # the loop has ended
             reading.close()
             return {}
 

@@ -1,7 +1,5 @@
 """Writes each ended run to the files that the user has asked for: a job log, results, and the table of a study."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 The first two have GNU parallel's layout, so either tool can resume the other's job.
 """
 
-from __future__ import annotations
-
 import csv
 import hashlib
 import io
@@ -186,7 +184,7 @@ class GrowingTable:
             text = io.StringIO(os.fsdecode(self.file.read_bytes()), newline="")
             header, *rows = filter(None, csv.reader(text, delimiter=self._separator))
             return [header, *(row for _, row in sorted({int(row[0]): row for row in rows}.items()))]
-        except (csv.Error, ValueError):
+        except csv.Error, ValueError:
             raise ValueError(f"{self.file} is not a table of runs") from None
 
     def sort(self) -> None:

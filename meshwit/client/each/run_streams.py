@@ -4,8 +4,6 @@ When a device is left out, a new stream without it takes over from the first. Ru
 those that cannot use one, have streams of their own too. So do runs whose tools differ on some devices' systems.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import os

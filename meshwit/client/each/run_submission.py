@@ -1,7 +1,5 @@
 """Submits a detached or scheduled `each` as a job that any of its owner's devices can lead."""
 
-from __future__ import annotations
-
 import glob
 import os
 import re

@@ -1,7 +1,5 @@
 """The loader of the worker processes of a `RunPool`. They run only programs, so they need no controllers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any

@@ -25,8 +25,6 @@ Runs that work in place get their turns from the `RunSupervisor`, on threads of 
 which one of them uses waits in `_deferred` until that run has ended, and keeps further ones from starting meanwhile.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import heapq
@@ -444,7 +442,7 @@ class Runner:
         """Why a run has no reply. Raises what ends the whole job."""
         try:
             future.result()
-        except (PeerError, CancelledError):
+        except PeerError, CancelledError:
             raise
         except Exception as reason:
             if isinstance(reason, StreamEndedError) and self._main.has_ended:
@@ -490,7 +488,7 @@ def _read_reply(future: Future[Any]) -> RunReply:
     """Return the reply of an attempt that has ended, or an empty one if it has none."""
     try:
         return unpack(future.result(), RunReply)
-    except (Exception, CancelledError):
+    except Exception, CancelledError:
         return RunReply()
 
 

@@ -4,8 +4,6 @@ A folder in the peer's profile holds the command, and a list that gets each run 
 deleted when all runs have succeeded.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess
@@ -120,7 +118,7 @@ def resume_command(profile: Path, job: str, *, as_json: bool) -> int:
         raise CommandError(f"the job {job} has no runs left, read --pipe, or ended over {SAVED_COMMANDS.days} days ago")
     try:
         saved = folder.load()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         hint = "start such jobs with --joblog FILE, and repeat them with --resume"
         raise CommandError("the job's input was not saved, since it had not ended", hint) from None
     variables = {os.fsdecode(name): os.fsdecode(value) for name, value in saved.variables.items()}

@@ -4,8 +4,6 @@ The time between submitting an attempt and its start varies by more than a short
 moment at which the previous attempt is seen to run, or has ended.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

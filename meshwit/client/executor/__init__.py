@@ -1,7 +1,5 @@
 """`meshwit.Executor` and the streams that carry its calls."""
 
-from __future__ import annotations
-
 import importlib
 
 

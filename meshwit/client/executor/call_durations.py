@@ -1,7 +1,5 @@
 """Remembers how long the calls of each function have taken, and derives the size of their groups."""
 
-from __future__ import annotations
-
 import math
 import statistics
 import threading

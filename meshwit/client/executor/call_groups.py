@@ -4,8 +4,6 @@ A group is one task; see `worker.grouped_calls`. Failures are handled per call, 
 group did not run it, the group's task failed, or it failed on another device.
 """
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Callable
 from concurrent.futures import Future

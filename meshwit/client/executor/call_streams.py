@@ -1,7 +1,5 @@
 """An executor's streams: send each call by the route that `pycall.routing` chooses, with the caller's state."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import logging
@@ -474,7 +472,7 @@ class CallStreams:
         """Snapshot items of native types, since the stream encodes them later."""
         try:
             header, buffers = self._codec.encode(items)
-        except (CodecError, OSError):  # the stream gives each call its error
+        except CodecError, OSError:  # the stream gives each call its error
             return items
         return list(self._codec.decode(header, [bytes(each) for each in buffers]))
 

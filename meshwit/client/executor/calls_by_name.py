@@ -5,8 +5,6 @@ rerun pickled on the owner's devices. Settings are pickled too, so calls they ma
 the caller chose the devices.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import CancelledError, Future

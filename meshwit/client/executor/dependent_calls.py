@@ -1,7 +1,5 @@
 """Holds back calls whose arguments are futures, until those have their results."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Callable, Iterable

@@ -5,8 +5,6 @@ of them, a task starts to serve them directly; see `worker.served_calls`. It hol
 exits once the caller pauses or makes concurrent, long or large calls.
 """
 
-from __future__ import annotations
-
 import logging
 import pickle
 import threading
@@ -14,7 +12,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from contextlib import suppress
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from meshwit.blob import Blob
 from meshwit.client.executor import task_output
@@ -36,7 +34,7 @@ OPENING_MAX_S: Final = 0.1
 """A device whose slots are all taken runs direct calls later; others may be free."""
 BYTES_MAX: Final = 64 * 1024
 """Larger calls are faster in shared memory."""
-Item: TypeAlias = tuple[Any, ...]
+type Item = tuple[Any, ...]
 """Arguments of the activity `Python.CallPickled`."""
 
 

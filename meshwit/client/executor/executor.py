@@ -8,7 +8,7 @@ Any function works, and sees the caller's current modules, folder and environmen
 only from packages their owners allow, and accept pickles only if allowed.
 """
 
-from __future__ import annotations
+from __future__ import annotations  # `inspect.signature(map)` must not fail on a name that is imported late
 
 import atexit
 import copy

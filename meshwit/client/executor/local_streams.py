@@ -3,13 +3,11 @@
 A dedicated thread delivers outcomes, so that slow receivers do not block the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import threading
 from concurrent.futures import CancelledError
-from typing import Any, TypeAlias, cast
+from typing import Any, cast
 
 import msgspec
 
@@ -28,7 +26,7 @@ from meshwit.peer.protocol.stream_needs import StreamNeeds, StreamReport
 from meshwit.pycall.caller_context import CallerContext
 
 _local_items = lazy_module("meshwit.peer.jobs.items.local_items")
-_Handed: TypeAlias = list[tuple[int, Any | TaskFault]] | events.StreamEvent | Exception | None
+type _Handed = list[tuple[int, Any | TaskFault]] | events.StreamEvent | Exception | None
 
 
 class LocalStream(Stream):
@@ -71,7 +69,7 @@ class LocalStream(Stream):
         reading = _local_items.LocalItems(self._peer.services).read_running(self._job.id, query)
         try:
             return dict(asyncio.run_coroutine_threadsafe(reading, self._loop).result())
-        except (RuntimeError, CancelledError):  # the loop has ended
+        except RuntimeError, CancelledError:  # the loop has ended
             reading.close()
             return {}
 

@@ -1,7 +1,5 @@
 """`meshwit result` for a named map; see `KindDelivery`. Its values stay with the job until someone fetches them."""
 
-from __future__ import annotations
-
 import json
 import os
 import pickle
@@ -116,5 +114,5 @@ def _load(results: MapResults, number: int) -> Any:
 def _to_json(value: object) -> object:
     try:
         return json.loads(json.dumps(value, allow_nan=False, default=lambda array: array.tolist()))
-    except (TypeError, ValueError, AttributeError, RecursionError):
+    except TypeError, ValueError, AttributeError, RecursionError:
         return repr(value)

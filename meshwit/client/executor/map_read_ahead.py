@@ -1,7 +1,5 @@
 """Read-ahead and call grouping for one `map`."""
 
-from __future__ import annotations
-
 import math
 import sys
 import time
@@ -11,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from itertools import chain, islice
 from types import GeneratorType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from meshwit.client import session
 from meshwit.client.executor.call_durations import GROUP_CALLS_MAX, GROUP_S, SHORT_S
@@ -26,8 +24,8 @@ AHEAD_MIN: Final = 4
 CHUNK: Final = 64
 CHUNK_MAX: Final = 1024
 
-Submit: TypeAlias = Callable[[FlatCalls, int, bool], list[Future[Any]]]
-SubmitGroup: TypeAlias = Callable[[FlatCalls, int], CallGroup | None]
+type Submit = Callable[[FlatCalls, int, bool], list[Future[Any]]]
+type SubmitGroup = Callable[[FlatCalls, int], CallGroup | None]
 
 
 class MapRun:

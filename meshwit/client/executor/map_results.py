@@ -1,7 +1,5 @@
 """Reads the recorded results of a named map."""
 
-from __future__ import annotations
-
 import pickle
 from typing import Any, NamedTuple
 

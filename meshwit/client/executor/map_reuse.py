@@ -1,7 +1,5 @@
 """Decides what a named map takes over from an earlier one of the same name."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections import Counter, defaultdict, deque

@@ -1,7 +1,5 @@
 """Sends the folder of a detached or scheduled map ahead, with the files that it names."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

@@ -1,7 +1,5 @@
 """Turns a function and its inputs into a stored job: one Grid step over pickled calls."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

@@ -1,7 +1,5 @@
 """Maps that outlive their caller: `meshwit.map` with a name, and `meshwit.fetch`."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import threading

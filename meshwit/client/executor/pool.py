@@ -1,7 +1,5 @@
 """Offers the interface of `multiprocessing.Pool` on top of an `Executor`."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import math
@@ -13,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import CancelledError, Future
 from functools import cached_property, partial
 from multiprocessing.pool import RemoteTraceback  # type: ignore[attr-defined]
-from typing import Any, Final, Self, TypeAlias
+from typing import Any, Final, Self
 
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.client.executor.call_groups import CallGroup
@@ -26,8 +24,8 @@ from meshwit.client.task_errors import TRACEBACK_NOTE
 from meshwit.pycall.worker.chunked_calls import bind_chunks
 from meshwit.pycall.worker.grouped_calls import FlatCalls
 
-Function: TypeAlias = Callable[..., Any]
-Chunk: TypeAlias = list[tuple[Any, ...]]
+type Function = Callable[..., Any]
+type Chunk = list[tuple[Any, ...]]
 TASKS_MAX: Final = 2048
 """A map is divided into at most this many tasks, unless it has a `chunksize` or goes in groups. `imap` has at most this
 many under way. More would slow down short calls; fewer would leave a large mesh unevenly loaded."""

@@ -1,7 +1,5 @@
 """The handles that a `Pool` returns. They have the interfaces of their namesakes in `multiprocessing.pool`."""
 
-from __future__ import annotations
-
 import itertools
 import logging
 import math
@@ -11,12 +9,12 @@ import time
 from collections import deque
 from collections.abc import Callable
 from types import GenericAlias
-from typing import Any, Final, Self, TypeAlias
+from typing import Any, Final, Self
 
 from meshwit.client.session import WAIT_SLICE_S
 
-Callback: TypeAlias = Callable[[Any], object] | None
-ChunkOutcome: TypeAlias = list[Any] | BaseException
+type Callback = Callable[[Any], object] | None
+type ChunkOutcome = list[Any] | BaseException
 """The values of the calls of one task, or the error that has ended it."""
 _log: Final = logging.getLogger(__name__)
 

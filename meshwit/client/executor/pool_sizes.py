@@ -3,8 +3,6 @@
 Programs choose such a size for calls that wait, either for the network or for each other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cache
 from typing import Final

@@ -3,8 +3,6 @@
 Task output appears above the line. Nothing is shown elsewhere, such as in logs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import threading

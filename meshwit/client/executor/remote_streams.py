@@ -4,8 +4,6 @@ One thread sends and one reads, so that neither side ever waits for the other. I
 number and in bytes. A caller that submits more does not block: further items wait in the stream.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -1,7 +1,5 @@
 """Enforce an executor's `max_workers` across its streams; calls with different needs use different streams."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future

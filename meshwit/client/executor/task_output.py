@@ -1,7 +1,5 @@
 """Show task output and excluded devices in the caller's process."""
 
-from __future__ import annotations
-
 import logging
 import re
 import sys

@@ -1,7 +1,5 @@
 """What a user is shown before work leaves the mesh."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Compiles scripts against the installed controllers, and reports a broken controller as an error of its own."""
 
-from __future__ import annotations
-
 from meshwit.client.errors import CommandError
 from meshwit.client.jobs.script_sources import ScriptSource
 from meshwit.lang.check.checker import compile_script, try_compile

@@ -1,7 +1,5 @@
 """What the handles of detached maps and runs have in common."""
 
-from __future__ import annotations
-
 import math
 import time
 from typing import Final

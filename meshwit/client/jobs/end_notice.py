@@ -1,7 +1,5 @@
 """`on_end` for work that its caller leads, and that therefore is no stored job."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

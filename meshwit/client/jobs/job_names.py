@@ -1,7 +1,5 @@
 """Look up a job by id, id prefix or name."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Log what `meshwit run` reports besides results: activity notes, skipped items and suspicious values."""
 
-from __future__ import annotations
-
 import logging
 from functools import lru_cache
 from pathlib import Path

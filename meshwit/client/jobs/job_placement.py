@@ -4,14 +4,12 @@
 its own `Session`. Modules that only one of these paths needs are imported lazily.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
@@ -62,7 +60,6 @@ else:
     missing_modules = lazy_module("meshwit.lang.runtime.missing_modules")
     job_outline = lazy_module("meshwit.peer.control.job_outline")
 
-T = TypeVar("T")
 Say = Callable[[str], None]
 IN_PROCESS_PEER_AFTER_S = 5.0
 """Seconds before this process becomes a peer itself: the system may restart a peer that is gone."""
@@ -146,7 +143,7 @@ def attach_on_mesh(
     return job_submission.attach(client, job, _codec(), onlooker, list(only) or None, after=0, brief=brief)
 
 
-def _on_mesh(
+def _on_mesh[T](
     request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T], *, needs_peer: bool = False
 ) -> T | None:
     """Send a request to the peer that should lead the job; None if the job must run in this process alone.
@@ -168,7 +165,7 @@ def _on_mesh(
     return result
 
 
-def _send_when_installed(
+def _send_when_installed[T](
     request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T], *, needs_peer: bool
 ) -> T | None:
     """Send a request, and repeat it while an installation is under way or the peer may still restart for one."""
@@ -191,7 +188,7 @@ def _send_when_installed(
         time.sleep(_RETRY_S)
 
 
-def _send_to_peer(
+def _send_to_peer[T](
     request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T], *, needs_peer: bool
 ) -> T | None:
     if request.here or is_in_task():
@@ -301,7 +298,7 @@ def start_unchecked(
         started = _start(client, asked, codec, _make_onlooker(on_event, say))
     except job_client.PeerLostError:
         raise
-    except (PeerError, ScriptError):
+    except PeerError, ScriptError:
         return None
     if started.outline is not None:
         return started, *job_outline.script_from_outline(started.outline, source.text, source.name)

@@ -4,8 +4,6 @@ The command line and the Python client both use it. They choose the peer, bind t
 without a peer. The request is a `Submit`, made by `make_submission`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

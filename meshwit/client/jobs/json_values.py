@@ -6,8 +6,6 @@ deeper than `NESTING_MAX` or containing over `VALUES_MAX` values is omitted, wit
 string.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence, Sized
 from typing import Any

@@ -1,7 +1,5 @@
 """`JobOptions` as the keyword arguments of Python functions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Any, Final

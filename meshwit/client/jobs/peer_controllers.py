@@ -1,7 +1,5 @@
 """Compares the controllers of this process with those of the peers, for scripts with names that only one side knows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

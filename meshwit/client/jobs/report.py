@@ -1,7 +1,5 @@
 """What users learn about a finished job, in one value for the terminal, JSON and the Python log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 

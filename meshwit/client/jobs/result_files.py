@@ -6,8 +6,6 @@ version that the job has not seen stays too, with the job's beside it (`files.fi
 atomically, and one failed write does not stop the others.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

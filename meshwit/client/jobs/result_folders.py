@@ -1,7 +1,5 @@
 """Remembers the `--out` of jobs that may be resumed: in the current folder their files might replace another job's."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path
@@ -43,5 +41,5 @@ def _file() -> Path:
 def _read() -> dict[str, bytes]:
     try:
         return msgspec.msgpack.decode(_file().read_bytes(), type=dict[str, bytes])
-    except (OSError, msgspec.DecodeError, UnicodeDecodeError):
+    except OSError, msgspec.DecodeError, UnicodeDecodeError:
         return {}

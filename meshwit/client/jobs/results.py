@@ -6,8 +6,6 @@ its job failed or was cancelled are kept too: their files and values go to `<nam
 has handled the failures of its steps, and needs no such folder.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterator, Mapping

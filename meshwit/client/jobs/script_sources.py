@@ -1,7 +1,5 @@
 """Read scripts from files, folders and stdin."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

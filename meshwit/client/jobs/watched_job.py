@@ -4,8 +4,6 @@ In that case another running peer of this device is searched for a limited time,
 mesh knows the new leader.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -154,9 +152,9 @@ class WatchedJob:
                         return True
                     if client.runtime.for_command and view.submitter_id == client.mesh().me.id:
                         client.resume_job(self.id)  # unlike that of `meshwit up`, such a peer resumes no job by itself
-            except (NoAnswerError, PeerLostError):
+            except NoAnswerError, PeerLostError:
                 pass
-            except (PeerError, StopIteration):
+            except PeerError, StopIteration:
                 return False
             time.sleep(LOOK_EVERY_S)
         return False
@@ -175,7 +173,7 @@ class WatchedJob:
             if client is None:
                 return False
             self._job = self._attach(client)
-        except (NoAnswerError, PeerLostError):
+        except NoAnswerError, PeerLostError:
             return False
         except PeerError as reason:  # the peer may not know the job yet
             search.why = reason

@@ -4,8 +4,6 @@ The thread that waits for a run takes its attempts through the steps of `Attempt
 stdin, output and signals, and decides when a step of a build falls back to its local process.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading
@@ -206,7 +204,7 @@ class AttachedJob:
     def _explaining_errors(self, relay: StreamRelay, course: RunCourse) -> Iterator[None]:
         try:
             yield
-        except (PeerError, OSError, LocalFallbackError):
+        except PeerError, OSError, LocalFallbackError:
             raise
         except (Exception, CancelledError) as error:
             reason = str(error).partition("\n")[0] or "the job was cancelled"

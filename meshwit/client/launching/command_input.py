@@ -4,8 +4,6 @@ Input that the command does not read must stay for the next program, as in `whil
 read without moving its position, the start of a pipe is only peeked at, and both advance by what the command has read.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """The stdout or stderr of a command that runs elsewhere, and may be repeated."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The local process that stands for a command: this one, or a launcher that has connected; see `launcher`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import queue
@@ -77,7 +75,7 @@ class LaunchedInvocation(Invocation):
             if len(self.streams) < 3:
                 raise OSError("too many files are open")
             connection.sendall(b"\0")
-        except (OSError, EOFError):
+        except OSError, EOFError:
             self.close()
             raise
         self.folder, self.arguments = os.fsdecode(folder), list(map(os.fsdecode, arguments))

@@ -29,7 +29,7 @@ _KEPT_DESCRIPTOR = 200
 _SETTINGS = ("MESHWIT_", "HOME", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME", "TMPDIR")
 
 
-def use_shared_server(module: str, arguments: "Sequence[str]", *, is_repeatable: bool = False) -> None:
+def use_shared_server(module: str, arguments: Sequence[str], *, is_repeatable: bool = False) -> None:
     """Like `use_server`, with this user's instance of a module, which is started if a peer is running."""
     if not hasattr(_socket, "AF_UNIX") or "MESHWIT_IN_RUN" in os.environ:
         return
@@ -44,14 +44,14 @@ def use_shared_server(module: str, arguments: "Sequence[str]", *, is_repeatable:
         exit_as(-signal.SIGINT)
 
 
-def use_server(address: str, arguments: "Sequence[str]", *, is_repeatable: bool = False) -> None:
+def use_server(address: str, arguments: Sequence[str], *, is_repeatable: bool = False) -> None:
     """Let a server run a command. Returns only if none has accepted it, or if it `is_repeatable` and was lost."""
     restore_locale()
     connection: Any = _socket.socket(vars(_socket)["AF_UNIX"])
     try:
         if _submit(connection, address, arguments):
             _await_answer(connection)
-    except (OSError, EOFError):
+    except OSError, EOFError:
         if not is_repeatable:
             print("meshwit: the process that was running this command has ended", file=sys.stderr)
             exit_as(255)
@@ -59,7 +59,7 @@ def use_server(address: str, arguments: "Sequence[str]", *, is_repeatable: bool 
         connection.close()
 
 
-def _submit(connection: "Any", address: str, arguments: "Sequence[str]") -> bool:
+def _submit(connection: Any, address: str, arguments: Sequence[str]) -> bool:
     if connection.fileno() < 3:  # a standard stream is closed
         return False
     os.umask(umask := os.umask(0))
@@ -74,7 +74,7 @@ def _submit(connection: "Any", address: str, arguments: "Sequence[str]") -> bool
         return False
 
 
-def _await_answer(connection: "Any") -> "NoReturn":
+def _await_answer(connection: Any) -> NoReturn:
     received = []
 
     def forward(number: int) -> None:
@@ -98,7 +98,7 @@ def _await_answer(connection: "Any") -> "NoReturn":
     become(list(map(os.fsdecode, arguments)), {os.fsdecode(name): os.fsdecode(text) for name, text in variables})
 
 
-def catch_signals(handle: "Callable[[int], object]") -> list[int]:
+def catch_signals(handle: Callable[[int], object]) -> list[int]:
     """Handle the forwarded signals, except those that are ignored, as under `nohup`. Returns their numbers."""
     numbers = [getattr(signal, name) for name in FORWARDED_SIGNALS if hasattr(signal, name)]
     caught = [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
@@ -107,7 +107,7 @@ def catch_signals(handle: "Callable[[int], object]") -> list[int]:
     return caught
 
 
-def exit_as(status: int) -> "NoReturn":
+def exit_as(status: int) -> NoReturn:
     """Exit with a code, or by the signal that a negative status names: a shell stops its loop only for the latter."""
     if status < 0 and hasattr(os, "fork"):
         limits = __import__("resource")
@@ -118,7 +118,7 @@ def exit_as(status: int) -> "NoReturn":
     os._exit(status if status >= 0 else 128 - status)
 
 
-def become(arguments: "Sequence[str]", variables: "Mapping[str, str]") -> "NoReturn":
+def become(arguments: Sequence[str], variables: Mapping[str, str]) -> NoReturn:
     """Replace this process by a program, as a shell's `exec` does."""
     try:
         if not hasattr(os, "fork"):  # Windows cannot replace a process
@@ -145,13 +145,13 @@ def restore_locale() -> None:
             os.environ["LC_CTYPE"] = os.fsdecode(rest.partition(b"\0")[0])
 
 
-def send_frame(connection: _socket.socket, message: "Any") -> None:
+def send_frame(connection: _socket.socket, message: Any) -> None:
     """Send a value of built-in types. Raises OSError."""
     data = marshal.dumps(message)
     connection.sendall(len(data).to_bytes(4) + data)
 
 
-def receive_frame(connection: _socket.socket) -> "Any":
+def receive_frame(connection: _socket.socket) -> Any:
     """The next value of `send_frame`. Raises OSError and EOFError."""
     return marshal.loads(_receive(connection, int.from_bytes(_receive(connection, 4))))
 

@@ -1,7 +1,5 @@
 """Starts a shared server once, however many launchers ask at the same time, and decides when it exits."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

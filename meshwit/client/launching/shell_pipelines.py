@@ -4,8 +4,6 @@ They may need the same slot. So a reader does not take one before its input arri
 while it waits for its reader.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

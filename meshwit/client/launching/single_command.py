@@ -1,7 +1,5 @@
 """Runs the command of `meshwit exec`, as a job of its own."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Connects a local process to the attempts of its command: stdin and signals go there, and output comes back."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import queue

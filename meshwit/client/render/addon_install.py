@@ -1,7 +1,5 @@
 """Install the Blender add-on on this device."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

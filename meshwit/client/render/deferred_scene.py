@@ -3,8 +3,6 @@
 HASH names its `RenderDetails`. The `RenewedInputs` are written to FILE.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Remembers which frames of a job have reached their destination, so that each arrives once. Adapter."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Delivers renders in a command: the one that it submits, or those that have ended without theirs."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

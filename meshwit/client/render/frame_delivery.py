@@ -1,7 +1,5 @@
 """The `KindDelivery` of renders: turns the recorded items of a job into frames under the scene's names."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final

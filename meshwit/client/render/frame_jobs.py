@@ -1,7 +1,5 @@
 """Turns a render into a job: its script, its arguments and the terms of its delivery."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any, Final

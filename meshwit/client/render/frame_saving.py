@@ -4,8 +4,6 @@ Renders that write to one folder learn of each other only through its record (`R
 for other devices that share the folder.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import time

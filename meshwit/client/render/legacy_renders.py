@@ -3,8 +3,6 @@
 Their frames come from the job's events, and their destination from a file that stays until all are saved.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Renders frames with the calls of an executor, when no peer is running."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, as_completed
 from typing import Any

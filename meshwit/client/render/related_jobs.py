@@ -1,7 +1,5 @@
 """How a render relates to other jobs: those that write the same frames, and the one that it waits for."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -51,7 +49,7 @@ def may_change(peer: ControlClient, view: JobView, files: Sequence[Path]) -> boo
         program = session.compile(script.text, script.filename)
         used = filter(None, map(program.offer.activities.get, names_used(program, script.job)))
         return any(activity.effect or activity.runs_program for activity in used)
-    except (PeerError, ScriptError, LookupError, ValueError):
+    except PeerError, ScriptError, LookupError, ValueError:
         return True
 
 

@@ -1,7 +1,5 @@
 """The destination of a render: which frames it lacks, and how frames and the video arrive there."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

@@ -1,7 +1,5 @@
 """What the user reads about a render: each file as it arrives, the progress, and how it has ended."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

@@ -4,8 +4,6 @@ Without a suitable local Blender, another device reads the scene. Its response i
 it determines which local files are sent and where frames are written.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Callable, Mapping, Sequence

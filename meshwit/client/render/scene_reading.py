@@ -1,7 +1,5 @@
 """Reads the scene of a request, chooses its devices and Blender versions, and stores what they need."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Renders a scene: in this process, as a job that the command follows, or as one that it leaves to the mesh."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

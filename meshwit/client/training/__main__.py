@@ -3,8 +3,6 @@
 It reads a `TrainingOrder` from stdin, and stops when that is closed. After a failure, its last line is the reason.
 """
 
-from __future__ import annotations
-
 import _thread
 import os
 import signal

@@ -1,7 +1,5 @@
 """Finds the clusters that can add peers to a training."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Each device runs its processes within one Python call, so resources, packages and files are those of any other call.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import os

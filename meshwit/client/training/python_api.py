@@ -1,7 +1,5 @@
 """Provides `meshwit.train` and `meshwit.TrainingError`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The `KindDelivery` of trainings: the changes to their folder."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a user has asked of a training."""
 
-from __future__ import annotations
-
 import msgspec
 
 from meshwit.model.job_options import JobOptions

@@ -1,7 +1,5 @@
 """What a training script needs, as far as its source, its settings and its arguments show."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import itertools

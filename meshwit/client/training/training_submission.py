@@ -1,7 +1,5 @@
 """Turns a training into a stored job. Its script only waits; see `peer.delivery.training_jobs`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path

@@ -1,11 +1,8 @@
 """Checks calls and transforms: finds the activity or job, and fits the arguments to its parameters."""
 
-from __future__ import annotations
-
 import itertools
 from abc import ABC, abstractmethod
 from bisect import bisect_left
-from typing import TypeVar
 
 import msgspec
 
@@ -34,7 +31,6 @@ from meshwit.lang.syntax.tree import Span
 from meshwit.lang.types import OBJECT, article
 
 _WITH_BLOCK = frozenset({Shape.COMPOSITE, Shape.CLAUSE})
-Declares = TypeVar("Declares", tree.DeclarationNode, tree.ParameterNode)
 
 
 class CallChecker(ABC):
@@ -89,7 +85,7 @@ class CallChecker(ABC):
         assert value.type is not None
         return self.offer.collection_of(self._element_type(value, value.type)) if value.type == "Array" else value.type
 
-    def fix_declaration_order(self, node: Declares) -> Declares:
+    def fix_declaration_order[Declares: (tree.DeclarationNode, tree.ParameterNode)](self, node: Declares) -> Declares:
         """A declaration, the right way round: `n:Int` is reported, and read as `Int:n`."""
         name, type = node.type, node.name
         if name.text in self.offer.types or type.text not in self.offer.types:

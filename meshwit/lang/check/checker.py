@@ -1,7 +1,5 @@
 """The checker: source text to a `CompiledScript`, or all errors in the file."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Checks composites: activities with a block, and the clauses that continue them."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Protocol
 

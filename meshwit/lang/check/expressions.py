@@ -1,7 +1,5 @@
 """Checks expressions: resolves names and members, and gives each expression its type."""
 
-from __future__ import annotations
-
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.check.calls import CallChecker
 from meshwit.lang.check.findings import Findings

@@ -1,7 +1,5 @@
 """Collects the findings of the checker."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from functools import cached_property

@@ -1,16 +1,14 @@
 """Analyses a job before it runs: the activities and types that it uses."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.offer import Activity
 
-_Spelling: TypeAlias = tuple[str, ...]
+type _Spelling = tuple[str, ...]
 """The constants and variables of an expression."""
 
 

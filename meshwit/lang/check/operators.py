@@ -3,8 +3,6 @@
 `&&` and `||` are checked in `check.expressions`, since they may skip their right side.
 """
 
-from __future__ import annotations
-
 import decimal
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -128,7 +126,7 @@ class OperatorChecker:
             return
         try:
             values = _constant_value(made.left), _constant_value(made.right)
-        except (ValueError, TypeError, ArithmeticError):
+        except ValueError, TypeError, ArithmeticError:
             return  # not fixed, or warned of already
         try:
             found.apply(*values)  # type: ignore[misc]

@@ -4,8 +4,6 @@ Each argument is checked once, before the form is known. Literals stay untyped u
 everything else already has one. The first form matching all arguments wins.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Scopes during the check of a job: visible names, slots of variables, and variables that parallel branches share."""
 
-from __future__ import annotations
-
 from itertools import chain, islice
 
 import msgspec

@@ -4,8 +4,6 @@
 branches before it have ended. The call `F(i)` need not wait: it is lifted out and made first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

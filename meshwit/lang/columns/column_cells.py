@@ -1,7 +1,5 @@
 """One value per row of a table, in NumPy arrays."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

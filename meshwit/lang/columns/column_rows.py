@@ -1,7 +1,5 @@
 """Rows of a table as positions in its columns, and groups of such rows."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Sequence
 from functools import cached_property

@@ -5,14 +5,12 @@ distinct combination of operands. The attempt has no effects: at the first error
 and the interpreter goes through the rows, so all messages come from there.
 """
 
-from __future__ import annotations
-
 import math
 import operator
 from collections.abc import Callable, Generator, Sequence
 from decimal import Decimal
 from itertools import islice, repeat
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -31,9 +29,9 @@ from meshwit.lang.value_files import SCALAR_TYPES
 from meshwit.lazy import lazy_module
 
 _numpy = lazy_module("numpy")
-CompileApart: TypeAlias = Callable[[ir.Expression, Meter, OnWarning], Code]
+type CompileApart = Callable[[ir.Expression, Meter, OnWarning], Code]
 """Compiles an expression whose steps and warnings are not the job's."""
-_Evaluating: TypeAlias = Generator[Any, Any, ColumnCells]
+type _Evaluating = Generator[Any, Any, ColumnCells]
 _CALLS_PER_TURN: Final = 4096
 _OPERATION_ROWS_MIN: Final = 128
 """An operation is vectorized from this many rows on. Building fewer rows is faster than preparing it."""
@@ -70,7 +68,7 @@ class ColumnArrow:
             return None
         try:
             return (yield from self._evaluate(call, rows))
-        except (_NeedsRowsError, Failed, LimitExceeded):
+        except _NeedsRowsError, Failed, LimitExceeded:
             return None
 
     def _evaluate(self, node: ir.Expression, rows: ColumnRows) -> _Evaluating:

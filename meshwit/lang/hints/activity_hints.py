@@ -1,7 +1,5 @@
 """Suggestions for unknown activity names."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from meshwit.lang.check.findings import Findings

@@ -1,7 +1,5 @@
 """Suggest fixes for calls with wrong arguments: `Image.Save("a.png", photo)`, `Transform.Sum(rows, "Price")`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

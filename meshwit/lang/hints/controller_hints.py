@@ -1,7 +1,5 @@
 """Hints that a controller declares for its activities, so that the checker needs to know none by name."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 import msgspec

@@ -3,8 +3,6 @@
 Each method returns a correction, or an empty string if unsure. The checker reports the error itself.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 

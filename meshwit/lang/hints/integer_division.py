@@ -1,7 +1,5 @@
 """Warn about integer divisions that truncate too early: `Double:x = n / 2 * 3;`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

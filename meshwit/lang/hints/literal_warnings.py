@@ -1,7 +1,5 @@
 """Warn about literals: escapes in paths, `"$name"`, and arguments that an activity is certain to reject."""
 
-from __future__ import annotations
-
 from meshwit.lang.check.findings import Findings
 from meshwit.lang.check.scope import Scopes
 from meshwit.lang.offer import Offer

@@ -1,7 +1,5 @@
 """Suggests known names for unknown ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple

@@ -4,8 +4,6 @@ Suggestions come from what is available here, so hints list only names that diff
 find `Math.Sqrt` and `Text.Upper` by suffix and argument type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import lru_cache
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Report other languages' statements, recognized by their first tokens: `x += 1`, `int[] xs`."""
 
-from __future__ import annotations
-
 from meshwit.lang.hints.other_language_names import plain_type_for
 from meshwit.lang.syntax.expression_parser import ExpressionParser
 from meshwit.lang.syntax.lexer import CONSTANT, END, NAME, NUMBER, STRING

@@ -3,8 +3,6 @@
 If a parse error falls on such a construct, the diagnostic names it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Hints for out-of-scope variables, declared in a closed block or another job."""
 
-from __future__ import annotations
-
 from functools import cached_property
 
 from meshwit.lang.check.findings import Findings

@@ -4,8 +4,6 @@ Result order does not affect what a job computes, so a command issued while some
 on them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 

@@ -3,10 +3,8 @@
 A path is the chain of sites and counters leading to a call. It is the same on every replay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 import msgspec
 
@@ -15,7 +13,7 @@ from meshwit.lang.control import Failed, Failure
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.syntax.tree import Span
 
-Path: TypeAlias = tuple[int, ...]
+type Path = tuple[int, ...]
 
 
 class CallCommand(msgspec.Struct, frozen=True):
@@ -106,8 +104,8 @@ class Withdrawal(msgspec.Struct, frozen=True):
     path: Path
 
 
-ScriptCommand: TypeAlias = CallCommand | StepCommand | SleepCommand
-Request: TypeAlias = ScriptCommand | Tracing | ItemFailure | Withdrawal | Diagnostic
+ScriptCommand = CallCommand | StepCommand | SleepCommand
+type Request = ScriptCommand | Tracing | ItemFailure | Withdrawal | Diagnostic
 """A diagnostic is a runtime warning; it has no result."""
 
 

@@ -3,8 +3,6 @@
 Operations are counted, and the count is part of the path of everything that an operation runs.
 """
 
-from __future__ import annotations
-
 import sys
 import zlib
 from collections.abc import Callable, Generator, Sequence

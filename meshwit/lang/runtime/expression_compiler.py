@@ -4,8 +4,6 @@ An expression that needs no external result becomes a plain function of the fram
 function, so plain arithmetic has no generator overhead.
 """
 
-from __future__ import annotations
-
 import datetime
 import zlib
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 They are forwarded and recorded with the bytes that their workers wrote, so no message or record changes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from typing import Any

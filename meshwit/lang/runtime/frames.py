@@ -4,17 +4,15 @@ A strand is a stack of generators: one for the job or branch, plus one per activ
 the leader, and the requests below for the interpreter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Sequence
 from pathlib import PurePath
-from typing import Any, TypeAlias
+from typing import Any
 
 from meshwit.lang.compiled_script import UNSET, CheckedJob
 from meshwit.lang.control import Signal
 from meshwit.lang.runtime.commands import Path
 
-Waiting: TypeAlias = Generator[Any, Any, Any]
+type Waiting = Generator[Any, Any, Any]
 
 
 class Frame:

@@ -4,8 +4,6 @@ A value with no other references is extended in place, while the variable briefl
 value in a loop would be quadratic.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import ChainMap
 from collections.abc import Callable

@@ -5,8 +5,6 @@ recorded results, by path, reaches the same point. Result order does not affect 
 (`runtime.frames.BranchGroup`).
 """
 
-from __future__ import annotations
-
 import enum
 import traceback
 from collections import deque

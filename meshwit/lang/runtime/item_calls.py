@@ -4,8 +4,6 @@ Scripts are checked before they run; such items are not. Each is converted to th
 and fails there if it does not fit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 from meshwit.lang import compiled_script as ir

@@ -5,8 +5,6 @@ at the leader, which sends each of its calls to a suitable device. So does a ste
 Nothing here may depend on what this device has installed: every leader of a job must make the same tasks.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeGuard
 
 import msgspec

@@ -4,8 +4,6 @@ A statement is one step. An operation on large values counts as more, in proport
 Only the size counts, so that a replay counts the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final

@@ -5,8 +5,6 @@ job asks here, with the controllers that other devices can run. These cannot hel
 control activities, and any use of files other than reading a declared one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ The items are split into groups, and each task returns the total of one group. F
 The grouping depends only on the number of items, so floating-point sums are the same on every mesh.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterable
 from decimal import Decimal
@@ -67,7 +65,7 @@ class Total:
                 raise TypeError
             else:
                 self._sum = self._sum + value
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise ValueError(
                 f"{describe(value)} cannot be added to the other results: all must be numbers, vectors or matrices "
                 "of one size, collections of (key, number), or maps of these"

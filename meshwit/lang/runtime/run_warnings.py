@@ -3,20 +3,18 @@
 Only operators whose types the checker cannot know are watched, so typed arithmetic costs nothing extra.
 """
 
-from __future__ import annotations
-
 import datetime
 import decimal
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.types import describe
 from meshwit.model.activity_warnings import collect_warnings
 
-OnWarning: TypeAlias = Callable[[Diagnostic], object]
-_Operator: TypeAlias = Callable[[Any, Any], Any]
+type OnWarning = Callable[[Diagnostic], object]
+type _Operator = Callable[[Any, Any], Any]
 _INTEGERS: Final = frozenset(("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong"))
 _SCALARS: Final = frozenset((bool, int, float, decimal.Decimal, datetime.datetime, datetime.timedelta))
 _MESSAGES_MAX: Final = 3

@@ -1,7 +1,5 @@
 """Compiles statements and calls to Python closures over frames. `runtime.control_driver` drives control activities."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Sequence
 from functools import cached_property
 from typing import Any, Final

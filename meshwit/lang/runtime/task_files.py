@@ -5,13 +5,11 @@ requires every access to be unconditional, with a path that depends only on the 
 stay at the leader, which issues their calls one by one.
 """
 
-from __future__ import annotations
-
 import posixpath
 import unicodedata
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -28,7 +26,7 @@ _NODES_MAX: Final = 500
 """Size limit for a predicted value: `s = s + s` doubles it."""
 _JOBS_MAX: Final = 32
 """Job calls that are followed."""
-_Slots: TypeAlias = dict[int, ir.Expression | None]
+type _Slots = dict[int, ir.Expression | None]
 """The predicted value of each variable of a job; None if unknown."""
 
 

@@ -5,10 +5,8 @@ Slot 0 is the item, followed by the captures. Control activities, unseeded rando
 would tie to the leader's device. The wire form is plain lists, so any peer can read it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -22,7 +20,7 @@ class _NotATaskError(Exception):
     """The expression must run at the leader."""
 
 
-WholeJob: TypeAlias = Callable[[ir.InvokeJob], ir.RunJob | None]
+type WholeJob = Callable[[ir.InvokeJob], ir.RunJob | None]
 """Converts a job call to one a worker can run alone; None if impossible."""
 
 

@@ -1,7 +1,5 @@
 """Loads a task in a worker process: turns the packed call into one Python function of the item."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from typing import Any, Final

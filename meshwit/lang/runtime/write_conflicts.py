@@ -1,7 +1,5 @@
 """Detect two items of a parallel step writing the same file."""
 
-from __future__ import annotations
-
 from pathlib import PurePath
 
 from meshwit.lang import compiled_script as ir

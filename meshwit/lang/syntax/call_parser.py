@@ -1,7 +1,5 @@
 """Parse literals and calls, with their arguments, `item in source`, and `=>` with its per-item expression."""
 
-from __future__ import annotations
-
 import math
 import re
 from abc import ABC, abstractmethod

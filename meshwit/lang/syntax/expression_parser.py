@@ -4,8 +4,6 @@ Operator chains need no recursion and bracket depth is limited, so no script ove
 syntax (`and`, `null`, `=` in a condition) is reported and parsed as intended.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NoReturn
 

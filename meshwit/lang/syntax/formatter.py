@@ -9,10 +9,6 @@ one between jobs. A line longer than 100 columns breaks before its `=>`, then af
 inside a statement moves to the line above it.
 """
 
-from __future__ import annotations
-
-from typing import TypeAlias
-
 import msgspec
 
 from meshwit.lang.diagnostics import ScriptError
@@ -28,7 +24,7 @@ _ENDS_OPERAND = frozenset({NAME, NUMBER, STRING, CONSTANT, ")", "]"})
 _NO_SPACE_BEFORE = frozenset(")],;.:")
 _NO_SPACE_AFTER = frozenset("([.")
 
-Word: TypeAlias = tuple[str, str]
+type Word = tuple[str, str]
 """A piece of a line: the blanks before it, and its text."""
 
 

@@ -5,8 +5,6 @@ for the formatter. Unreadable text becomes a diagnostic here. If its meaning is 
 token meant takes its place; otherwise `gaps` gets the index of the next token, and the parser reports nothing there.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 

@@ -5,8 +5,6 @@ in `syntax.statement_parser` and `syntax.expression_parser`; `syntax.parser_reco
 statements are omitted from the tree. A declaration with an unparsable value is kept, so its name is known.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from meshwit.lang.diagnostics import Diagnostic

@@ -4,8 +4,6 @@ Each error yields one diagnostic: a token gets at most one, and text the lexer r
 aborts a statement, nothing is reported until the next `;`, `}`, block, or line that starts a statement.
 """
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 from meshwit.lang.diagnostics import Diagnostic

@@ -3,8 +3,6 @@
 A broken statement is reported once and left out of its block; reading continues at the next one.
 """
 
-from __future__ import annotations
-
 from meshwit.lang.hints.other_language_names import plain_type_for
 from meshwit.lang.hints.other_language_statements import OtherLanguageStatements
 from meshwit.lang.syntax.lexer import CONSTANT, END, NAME, NUMBER, STRING, SourceLimits, Tokens

@@ -4,13 +4,9 @@ Spans are half-open character offsets `(start, end)` into the source text; lines
 when a diagnostic is shown.
 """
 
-from __future__ import annotations
-
-from typing import TypeAlias
-
 import msgspec
 
-Span: TypeAlias = tuple[int, int]
+type Span = tuple[int, int]
 
 
 class NameNode(msgspec.Struct, frozen=True, gc=False):
@@ -119,7 +115,7 @@ class TransformNode(msgspec.Struct, frozen=True, gc=False):
     span: Span
 
 
-Expression: TypeAlias = (
+type Expression = (
     LiteralNode
     | ArrayLiteralNode
     | VariableNode
@@ -181,7 +177,7 @@ class BlockNode(msgspec.Struct, frozen=True, gc=False):
     span: Span
 
 
-Statement: TypeAlias = DeclarationNode | AssignmentNode | ChangeNode | PerformNode | CompositeNode
+type Statement = DeclarationNode | AssignmentNode | ChangeNode | PerformNode | CompositeNode
 
 # --- a file ----------------------------------------------------------------------------------------------------
 

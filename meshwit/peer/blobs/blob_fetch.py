@@ -12,8 +12,6 @@ Invariants: a chunk is open, owed by one or more sources, being written, or here
 usable sources with the same manifest, without first holders.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 

@@ -1,10 +1,8 @@
 """Chooses the chunks to request from a source: rarest first, and from a first holder only those that no other peer has.
 Core."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
@@ -18,7 +16,7 @@ if TYPE_CHECKING:
 else:
     np = lazy_module("numpy")
 
-Chunks: TypeAlias = "npt.NDArray[np.intp]"
+type Chunks = "npt.NDArray[np.intp]"
 
 
 class ChunkPicker:

@@ -1,9 +1,7 @@
 """The sources of a fetch: the chunks that each has and owes, and how much can be requested from it at once. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId, short_id
@@ -17,7 +15,7 @@ if TYPE_CHECKING:
 else:
     np = lazy_module("numpy")
 
-Mask: TypeAlias = "npt.NDArray[np.bool_]"
+type Mask = "npt.NDArray[np.bool_]"
 GAIN: Final = 0.25
 """Weight of the newest latency in the smoothed one."""
 

@@ -1,9 +1,6 @@
 """Effects of blob transfers: each call returns a list of these, to be carried out in order."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
-from typing import TypeAlias
 
 import msgspec
 
@@ -101,7 +98,7 @@ class SourceMisbehaved(msgspec.Struct, frozen=True):
     why: str
 
 
-Effect: TypeAlias = (
+type Effect = (
     SendBlobMessage
     | GiveChunk
     | LookUp

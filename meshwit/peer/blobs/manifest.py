@@ -4,8 +4,6 @@ A manifest is only as reliable as its source, since the id of a blob is the hash
 needs none: its id is the hash of the chunk.
 """
 
-from __future__ import annotations
-
 import hashlib
 from functools import cached_property
 from typing import Protocol

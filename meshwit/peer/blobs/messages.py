@@ -4,10 +4,8 @@ A fetcher asks (`AskBlob`). A source reports what it has (`HasChunks`), and send
 (`Hashes`) and the chunks (`Chunk`). Later versions append fields with defaults; earlier ones ignore unknown fields.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import msgspec
 from msgspec import Meta
@@ -27,12 +25,12 @@ INDEXES_MAX: Final = 4096
 FETCHERS_MAX: Final = 32
 """Other fetchers named in one answer."""
 
-Hash: TypeAlias = Annotated[bytes, Meta(min_length=HASH_BYTES, max_length=HASH_BYTES)]
-MaybeHash: TypeAlias = Annotated[bytes, Meta(max_length=HASH_BYTES)]
-Index: TypeAlias = Annotated[int, Meta(ge=0, lt=CHUNKS_MAX)]
-Indexes: TypeAlias = Annotated[list[Index], Meta(max_length=INDEXES_MAX)]
-Size: TypeAlias = Annotated[int, Meta(ge=0, le=CHUNKS_MAX * CHUNK_BYTES)]
-RawPeer: TypeAlias = Annotated[bytes, Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
+type Hash = Annotated[bytes, Meta(min_length=HASH_BYTES, max_length=HASH_BYTES)]
+type MaybeHash = Annotated[bytes, Meta(max_length=HASH_BYTES)]
+type Index = Annotated[int, Meta(ge=0, lt=CHUNKS_MAX)]
+type Indexes = Annotated[list[Index], Meta(max_length=INDEXES_MAX)]
+type Size = Annotated[int, Meta(ge=0, le=CHUNKS_MAX * CHUNK_BYTES)]
+type RawPeer = Annotated[bytes, Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
 
 
 class Denial(IntEnum):
@@ -120,7 +118,7 @@ class Got(msgspec.Struct, frozen=True, array_like=True, tag=8):
     indexes: Indexes
 
 
-Message: TypeAlias = AskBlob | HasChunks | AskHashes | Hashes | WantChunks | Chunk | RefuseChunks | Got
+type Message = AskBlob | HasChunks | AskHashes | Hashes | WantChunks | Chunk | RefuseChunks | Got
 
 _DECODER: Final[msgspec.msgpack.Decoder[Message]] = lazy_object(lambda: msgspec.msgpack.Decoder(Message))
 _ENCODER: Final = msgspec.msgpack.Encoder()
@@ -135,5 +133,5 @@ def decode(payload: bytes | bytearray | memoryview) -> Message | None:
     """The message; None if the payload is not a valid message."""
     try:
         return _DECODER.decode(payload)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return None

@@ -6,8 +6,6 @@ listed chunk is hashed again. So nothing needs to be flushed. Files are open onl
 process of the device may complete the same blob meanwhile.
 """
 
-from __future__ import annotations
-
 import contextlib
 import struct
 from collections.abc import Iterator
@@ -51,7 +49,7 @@ class PartialFile:
             have = {number for (number,) in _NUMBER.iter_unpack(listed) if number < manifest.count}
             with self._path.open("rb") as file:
                 return manifest, [index for index in sorted(have) if _is_intact(file, manifest, index)]
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     def begin(self, manifest: Manifest) -> None:

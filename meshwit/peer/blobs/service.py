@@ -4,8 +4,6 @@ All effects go through `_perform`. A small pool of threads reads, hashes and wri
 finished results. Data that a link does not accept is offered again for two seconds, then refused.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
@@ -13,7 +11,7 @@ import re
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Final, TypeVar, assert_never
+from typing import Any, Final, assert_never
 
 from meshwit.blob import is_transient
 from meshwit.cancel_shield import wait_shielded
@@ -48,8 +46,6 @@ SEND_TRIES_MAX: Final = 40
 DIALS_MAX: Final = 3
 """Peers dialled at the same time because they have a blob."""
 _HASH: Final = re.compile(r"[0-9a-f]{64}")
-
-T = TypeVar("T")
 
 
 class BlobError(OSError):
@@ -355,7 +351,7 @@ class BlobService:
 
     # --- threads ---------------------------------------------------------------------------------------------------
 
-    async def _run_in_pool(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def _run_in_pool[T](self, function: Callable[..., T], *arguments: Any) -> T:
         return await self._loop.run_in_executor(self._pool, function, *arguments)
 
     def _start(self, work: Coroutine[Any, Any, Any]) -> None:
@@ -390,5 +386,5 @@ def _manifest(store: BlobStore, hash: str) -> Manifest | None:
         return None
     try:
         return manifest_of_file(path)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

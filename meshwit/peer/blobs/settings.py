@@ -1,7 +1,5 @@
 """The settings for transferring blobs. Core."""
 
-from __future__ import annotations
-
 import msgspec
 
 from meshwit.peer.blobs.messages import CHUNK_BYTES

@@ -5,8 +5,6 @@ If two begin at once, the higher id stops; this takes a local round trip, less t
 others take the chunks from the importer as they arrive, and import themselves if it fails or stalls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 

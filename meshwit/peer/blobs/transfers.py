@@ -8,8 +8,6 @@ Limits: fetches, sources of each, chunks in transit (of one source, one blob, al
 remembered manifests, blobs searched for in the store.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Final, assert_never

@@ -5,8 +5,6 @@ that is still fetching is not sent again for a while: the holder names that peer
 the chunk there insists.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ Older releases ignore its channel. The channel also carries each peer's current 
 stored nor relayed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -123,7 +121,7 @@ class BulletinService:
     def _receive(self, link: Link, raw: bytes) -> None:
         try:
             message = _DECODER.decode(raw)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             return  # perhaps a message of a later release
         if isinstance(message, PeerStatus):
             self.on_status(link.peer, message.payload)
@@ -159,6 +157,6 @@ class BulletinService:
             with self._transaction() as database:
                 database.execute("DELETE FROM records WHERE expires_at BETWEEN 1 AND ?", (time.time(),))
                 database.executemany("INSERT OR REPLACE INTO records VALUES (?, ?, ?, ?, ?)", rows)
-        except (OSError, sqlite3.Error):
+        except OSError, sqlite3.Error:
             return False
         return True

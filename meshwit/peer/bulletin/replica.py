@@ -9,14 +9,12 @@ announce the digests of their buckets, and a peer whose digest differs asks for 
 link, to all links after a change, and periodically to one link in turn, which repairs lost messages.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from hashlib import blake2b
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -60,8 +58,6 @@ KINDS: Final = frozenset(
 """The kinds with a limit of their own. Those of later releases are relayed too, and share one."""
 _OVERHEAD_BYTES: Final = 512
 
-T = TypeVar("T")
-
 
 class BucketDigests(msgspec.Struct, frozen=True, array_like=True, tag=1):
     """The digests of some of the sender's buckets."""
@@ -82,7 +78,7 @@ class PostedRecords(msgspec.Struct, frozen=True, array_like=True, tag=3):
     records: list[Record]
 
 
-BulletinMessage: TypeAlias = BucketDigests | BucketRequest | PostedRecords
+type BulletinMessage = BucketDigests | BucketRequest | PostedRecords
 
 
 class BulletinReplica:
@@ -125,7 +121,7 @@ class BulletinReplica:
         """True if anyone has written under a topic."""
         return bool(self._records_under(topic))
 
-    def read(self, topic: str, form: type[T]) -> dict[PeerId, T]:
+    def read[T](self, topic: str, form: type[T]) -> dict[PeerId, T]:
         """Each author's value under a topic, the latest last; malformed ones are left out."""
         records = sorted(self._records_under(topic).values(), key=lambda each: (each.version, each.owner))
         return {each.owner: value for each in records if (value := payload_of(each, form)) is not None}
@@ -237,11 +233,11 @@ def take_turn(waiting: Iterable[PeerId], links: int) -> list[PeerId]:
     return list(itertools.islice(waiting, None if links <= FEW_LINKS else LINKS_PER_TURN))
 
 
-def payload_of(record: Record, form: type[T]) -> T | None:
+def payload_of[T](record: Record, form: type[T]) -> T | None:
     """A record's value; None if it is malformed."""
     try:
         return msgspec.msgpack.decode(record.payload, type=form)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return None
 
 

@@ -1,7 +1,5 @@
 """Prunes the cache in the background of every process that runs jobs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

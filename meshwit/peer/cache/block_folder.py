@@ -1,7 +1,5 @@
 """Choose the folder in which a peer keeps the blocks of other devices' files."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

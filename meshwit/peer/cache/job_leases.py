@@ -4,8 +4,6 @@ Running jobs do not pin their intermediate blobs. Instead, a busy process holds 
 at which it was last idle, and blobs that were used since then count as in use.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

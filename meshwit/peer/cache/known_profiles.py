@@ -1,7 +1,5 @@
 """Finds the peers that share this cache, whether they are running or not, since pruning must spare what they need."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

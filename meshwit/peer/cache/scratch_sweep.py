@@ -1,7 +1,5 @@
 """Removes what ended worker processes have left in the temporary folder of a running peer. Adapter."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

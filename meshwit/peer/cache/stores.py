@@ -3,8 +3,6 @@
 Job records are not a cache: their peer keeps them for as long as each job asks, and pins their blobs.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Iterable, Sequence

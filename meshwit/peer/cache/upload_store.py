@@ -1,7 +1,5 @@
 """Where the dashboard's uploads are stored, and which of them jobs still need."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path, PureWindowsPath

@@ -5,8 +5,6 @@ cookies, which any local program can read. Images and downloads cannot send a to
 URL. Only dashboard tokens survive a restart; see `saved_sessions`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import os

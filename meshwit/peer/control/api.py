@@ -4,8 +4,6 @@ A peer implements both; `server.py` serves them on loopback, and `client.connect
 records they exchange are defined in `views.py` and re-exported here.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Collection
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol

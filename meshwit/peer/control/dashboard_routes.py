@@ -4,8 +4,6 @@ Static files need no token, since they reveal nothing about this peer. Result fi
 browsers display only images, video, audio and plain text, and execute nothing.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from typing import Final, get_args

@@ -3,8 +3,6 @@
 The file stores only key digests, so reading it grants nothing. The key itself exists only in the link.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import os
@@ -56,7 +54,7 @@ class Shares:
         self._path = folder / SHARES_FILE
         try:
             stored = msgspec.json.decode(read_start(self._path, FILE_BYTES_MAX), type=_Stored)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             stored = _Stored()
         self.port = stored.port
         self.all = stored.shares

@@ -4,8 +4,6 @@ Events are taken from their source as fast as the client reads them, so a long h
 its own backlog. A client that exceeds that limit, or stops reading, is disconnected; it can continue with `after`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -3,8 +3,6 @@
 Its signal handlers, logs and main loop are not used.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

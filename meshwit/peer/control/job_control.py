@@ -1,7 +1,5 @@
 """Check, plan, pause, resume or cancel a job by a single request, without following it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Collection
 from typing import Final

@@ -8,10 +8,8 @@ A stream begins with `OpenStream`. Then `Items` go one way and `Outcomes` the ot
 have an outcome and `StreamEnded` follows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -173,7 +171,7 @@ class CloseStream(msgspec.Struct, frozen=True, tag="close_stream"):
     """Ends the input of a stream."""
 
 
-ToPeer: TypeAlias = Submit | Attach | Plan | Pause | Resume | Cancel | OpenStream | Items | CloseStream
+ToPeer = Submit | Attach | Plan | Pause | Resume | Cancel | OpenStream | Items | CloseStream
 
 
 class Accepted(msgspec.Struct, frozen=True, tag="accepted"):
@@ -265,7 +263,7 @@ class Fragment(msgspec.Struct, frozen=True, tag="fragment"):
     last: bool
 
 
-ToClient: TypeAlias = Accepted | NotDone | JobRefused | Planned | Happened | Piece | Ended | Outcomes | StreamEnded
+type ToClient = Accepted | NotDone | JobRefused | Planned | Happened | Piece | Ended | Outcomes | StreamEnded
 
 _TO_PEER: Final[msgspec.msgpack.Decoder[Any]] = lazy_object(lambda: msgspec.msgpack.Decoder(ToPeer))
 _TO_CLIENT: Final[msgspec.msgpack.Decoder[Any]] = lazy_object(lambda: msgspec.msgpack.Decoder(ToClient | Fragment))

@@ -4,8 +4,6 @@ Pending notifications are stored locally in an owner-only file and survive peer 
 anywhere.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -5,8 +5,6 @@ others are kept in order, though long `Trace` messages are truncated once the qu
 exceeds the limit is disconnected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator

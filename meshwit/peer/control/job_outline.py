@@ -3,8 +3,6 @@
 This lets a command submit to a running peer without loading controllers, which dominate its startup time.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from meshwit.lang.compiled_script import Block, CheckedJob, CompiledScript

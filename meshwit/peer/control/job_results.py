@@ -1,7 +1,5 @@
 """A job's script, timeline and results for display: values as strings, files as hashes."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import islice
 from typing import Any, Final

@@ -4,8 +4,6 @@ It reads the requests of the client and sends the events of the job at the same 
 job, for whatever reason (closed, reset, silent, too slow, or the server stops), the job continues.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -280,7 +278,7 @@ class JobSocket:
             await self._send(send, encode(JobRefused(str(reason))))
         except PeerError as reason:
             await self._send(send, encode(JobRefused(reason.message, reason.hint)))
-        except (OSError, ReaderTooSlow, TimeoutError, asyncio.CancelledError):
+        except OSError, ReaderTooSlow, TimeoutError, asyncio.CancelledError:
             raise
         except Exception as bug:
             _log.exception("the outcome of a job cannot be sent")

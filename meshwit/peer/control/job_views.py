@@ -1,7 +1,5 @@
 """JSON records for scripts that users type into the dashboard, and for the results of jobs."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import msgspec

@@ -1,10 +1,8 @@
 """JSON routes of the control API. Peer errors become error responses."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from starlette.exceptions import HTTPException
@@ -19,7 +17,6 @@ from meshwit.peer.control.request_guard import RequestRefused, Scope, error_body
 from meshwit.peer.protocol.event_encoding import json_printable
 
 _log = logging.getLogger(__name__)
-A = TypeVar("A", bound=msgspec.Struct)
 
 ROOT: Final = "/v1/"
 _JOB: Final = ROOT + "jobs/{job}/"
@@ -33,7 +30,7 @@ def get_route(
     return _json_route(f"{ROOT}{name}", None, action, lambda _request, _asked: call(), grant)
 
 
-def post_route(
+def post_route[A: msgspec.Struct](
     name: str,
     form: type[A],
     action: Callable[..., Any],
@@ -53,7 +50,7 @@ def job_get_route(
     return _json_route(f"{_JOB}{name}", None, action, lambda request, _asked: call(request.path_params["job"]), grant)
 
 
-def job_route(
+def job_route[A: msgspec.Struct](
     name: str, form: type[A], action: Callable[..., Any], call: Callable[[str, A], Any], grant: Grant = OWNER_ONLY
 ) -> DescribedRoute:
     """An action route on one job, by id."""
@@ -62,7 +59,7 @@ def job_route(
     )
 
 
-def _json_route(
+def _json_route[A: msgspec.Struct](
     path: str, form: type[A] | None, action: Callable[..., Any], call: Callable[[Request, Any], Any], grant: Grant
 ) -> DescribedRoute:
     async def endpoint(request: Request) -> Response:

@@ -1,10 +1,8 @@
 """Mesh and job metrics in the Prometheus text format, version 0.0.4."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -15,8 +13,8 @@ from meshwit.peer.control.openapi import DescribedRoute
 from meshwit.peer.control.views import UNFINISHED, JobView, PeerView, UsageQuery, UsageRow
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
-ReadUsage: TypeAlias = Callable[[UsageQuery], Awaitable[list[UsageRow]]]
-Sample: TypeAlias = tuple[dict[str, str], float | None]
+type ReadUsage = Callable[[UsageQuery], Awaitable[list[UsageRow]]]
+type Sample = tuple[dict[str, str], float | None]
 """Labels and a value; None if it is unknown."""
 
 

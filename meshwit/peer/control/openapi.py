@@ -1,7 +1,5 @@
 """Generate OpenAPI 3.1 for the control API from its routes and their request and response types."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """The options of `meshwit up`, and the interfaces between a starting peer and its owner."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final, Protocol

@@ -6,8 +6,6 @@ and send its body as JSON, which an HTML form cannot. No response allows cross-o
 cross-site WebSockets, but their handshake goes through the same checks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, MutableMapping
 from typing import Any, Final

@@ -4,8 +4,6 @@ It grants control of the peer, so only the owner can read it. Each start creates
 or restarts after an installation, the file has no port and clients wait.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time
@@ -82,7 +80,7 @@ def read(folder: Path) -> RuntimeFile | None:
 def _read(folder: Path) -> RuntimeFile | None:
     try:
         found = msgspec.json.decode(read_start(folder / FILE_NAME, FILE_BYTES_MAX), type=RuntimeFile)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return found if 0 <= found.port < 65536 and found.pid > 0 else None
 
@@ -138,7 +136,7 @@ def is_starting(folder: Path) -> bool:
         return False
     try:
         return SYSTEM.process_started_at(found.pid) <= (folder / FILE_NAME).stat().st_mtime + TIME_RESOLUTION_S
-    except (OSError, psutil.Error):
+    except OSError, psutil.Error:
         return False
 
 
@@ -176,5 +174,5 @@ def member_folder(home: Path | None = None) -> Path | None:
     try:
         folders = profile_folders(home_folder(home))
         return next((folder for folder in folders if (folder / MEMBERSHIP_FILE).exists()), None)
-    except (OSError, RuntimeError):  # RuntimeError: a user without a home
+    except OSError, RuntimeError:  # RuntimeError: a user without a home
         return None

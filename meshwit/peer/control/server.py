@@ -3,15 +3,13 @@
 Starlette does the routing, `http_server` the HTTP. `request_guard` decides which requests pass.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from starlette.applications import Starlette
@@ -58,7 +56,6 @@ from meshwit.system import SYSTEM
 from meshwit.system.mounting.mount_tables import identify_root
 
 _log = logging.getLogger(__name__)
-A = TypeVar("A", bound=msgspec.Struct)
 
 REST_MAX_S: Final = 366 * 86_400.0
 HOURS_MAX: Final = 24 * 365
@@ -221,7 +218,7 @@ class ControlServer:
             SYSTEM.prepare_listener(listener)
             listener.bind(("127.0.0.1", remembered.port))
             self._bookmarked = await self._serve(listener, application, access)
-        except (OSError, OverflowError):
+        except OSError, OverflowError:
             listener.close()
             remembered.forget()  # the program on that port may have received the tokens
 

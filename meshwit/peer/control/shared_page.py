@@ -1,7 +1,5 @@
 """Serve the dashboard to other users on all network interfaces, once a share exists."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime

@@ -4,8 +4,6 @@ The bytes of items without an outcome are limited, which bounds the memory that 
 cancelled if the connection ends first.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence

@@ -3,8 +3,6 @@
 New fields have defaults and unknown ones are ignored, so an older CLI works with a newer peer.
 """
 
-from __future__ import annotations
-
 import datetime
 import re
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 The path and the password of a webhook's URL are secrets, so no error contains them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -78,7 +76,7 @@ def retry_delay_s(retry_after: str, default_s: float, now: float) -> float:
             if retry_after.isdecimal()
             else email.utils.parsedate_to_datetime(retry_after).timestamp() - now
         )
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return default_s
     return min(max(delay_s, 0), RETRY_AFTER_S_MAX)
 

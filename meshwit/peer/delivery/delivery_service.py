@@ -6,8 +6,6 @@ learns of results that were computed, or resumed, while it was off. It delivers 
 The work is done by whoever holds the job's lock: an attached command, or else a process that this service starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

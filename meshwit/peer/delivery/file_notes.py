@@ -3,8 +3,6 @@
 A delivery mostly runs while nobody watches. So its notes stay in the job's delivery folder, one per line.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Reads the reports of a map's first calls, and compares their files with those that were sent ahead. Adapter."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

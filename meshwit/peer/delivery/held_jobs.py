@@ -3,8 +3,6 @@
 Once it is stored there, it continues like any interrupted job.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final, NamedTuple
 

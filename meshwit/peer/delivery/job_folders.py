@@ -4,8 +4,6 @@ On the submitter's device that is the folder itself, once it has the changes of 
 stand-in. A standby that cannot make one holds the job at its next use of a file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -11,8 +11,6 @@ From then on it is like a detached job. A standby that takes over without that r
 a file, as if none of this had begun.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -3,12 +3,10 @@
 They are stored like the device's keys, and deleted with the job.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -20,7 +18,6 @@ from meshwit.peer.engine import JobEngine
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.private_files import make_private_folder, read_private, save_private
 
-T = TypeVar("T")
 _FILE: Final = "private.msgpack"
 
 
@@ -68,11 +65,11 @@ def read_private_parts(folder: Path) -> PrivateJobParts | None:
     return read_state(folder / _FILE, PrivateJobParts)
 
 
-def read_state(file: Path, form: type[T]) -> T | None:
+def read_state[T](file: Path, form: type[T]) -> T | None:
     """The value in a file of a delivery folder; None if it is missing or damaged."""
     try:
         return msgspec.msgpack.decode(read_private(file) or b"", type=form)
-    except (TrustError, msgspec.MsgspecError, UnicodeDecodeError):
+    except TrustError, msgspec.MsgspecError, UnicodeDecodeError:
         return None
 
 

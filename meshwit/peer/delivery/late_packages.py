@@ -5,8 +5,6 @@ them. So they follow behind the traffic of tasks, and an amended specification t
 over before that must install the packages from an index, or wait for the submitter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """At startup, has the frames saved that renders of earlier releases still await."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -4,8 +4,6 @@ A standby runs calls in one of two ways. In a view they see what was sent: the f
 its packages, and whatever the first calls used. Otherwise they get the folder by relative paths, and wheels.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,9 +1,7 @@
 """What commands and peers ask each other about the delivery of a job."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import msgspec
 
@@ -14,7 +12,7 @@ from meshwit.peer.protocol.replication import Term
 
 FOLDER: Final = "deliveries"
 """In a profile: one folder per job."""
-JobId: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-z]{1,64}\Z")]
+JobId = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-z]{1,64}\Z")]
 
 
 class RecordCursor(msgspec.Struct, frozen=True):

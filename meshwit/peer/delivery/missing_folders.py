@@ -1,7 +1,5 @@
 """Notices that the folder of a job has been renamed, or that its drive is not mounted, so that the job can wait."""
 
-from __future__ import annotations
-
 import os
 
 from meshwit.model.delivery import DeliveryTerms

@@ -4,8 +4,6 @@ A word counts wherever it stands, since `nice` or `xargs` may start it. Naming t
 advice to keep a device on that could have been off.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

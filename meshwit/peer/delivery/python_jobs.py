@@ -4,8 +4,6 @@ Any other device than the submitter's treats even its own tasks as remote. It se
 folder was sent ahead. A call that uses any other file of the caller is stopped, and waits for the submitter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -148,7 +146,7 @@ class PythonJobs:
                     load_manifest, StoredContent(*spec.delivery.manifest), self._engine.blobs
                 )
                 self._readers[running] = await asyncio.to_thread(ReportReader, running.folder_setup, manifest, programs)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 return FirstCalls()
         first = await asyncio.to_thread(self._readers[running].read)
         software = self._deliveries.software.describe(spec.id)

@@ -4,8 +4,6 @@ A standby runs programs in one of two ways. If software was sent and it has a fi
 Otherwise they work in copies of the folder, with the programs that its device has.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Set
 from typing import Final, NamedTuple
 

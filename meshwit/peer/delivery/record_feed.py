@@ -1,7 +1,5 @@
 """Reads the records of a job by cursor, from whichever peer has the latest. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final, NamedTuple

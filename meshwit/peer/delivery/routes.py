@@ -1,7 +1,5 @@
 """The control API's routes for sending inputs ahead and for delivering results."""
 
-from __future__ import annotations
-
 from starlette.routing import BaseRoute
 
 from meshwit.peer.control.json_routes import job_get_route, job_route, post_route

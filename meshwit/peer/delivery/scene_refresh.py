@@ -1,7 +1,5 @@
 """Gives a scheduled render the scene as it is at its start, since the job that it waited for may have changed it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Works out from a script and its arguments what it must take along, and whether it can leave its device at all."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator, Mapping, Sequence

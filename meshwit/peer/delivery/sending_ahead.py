@@ -1,7 +1,5 @@
 """Decides which devices take the inputs of a job, and reports how far those have come. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """What a Python job stores of its caller."""
 
-from __future__ import annotations
-
 import msgspec
 
 from meshwit.environments.descriptions import CallerPython, PackagePin

@@ -4,8 +4,6 @@ A group chooses its own devices and needs all their slots, so it cannot be a tas
 process does in the job's folder what an attached `meshwit train` does. Its end is the end of the job.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

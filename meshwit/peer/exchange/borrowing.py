@@ -1,7 +1,5 @@
 """Offers lenders to the jobs that borrow, and filters the messages between them. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

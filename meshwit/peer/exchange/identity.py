@@ -4,8 +4,6 @@ Membership certificates contain names, and the mesh id makes members show them. 
 separate party key, which signs the key of each device. A party's id is the hash of that key.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from typing import Final
@@ -52,7 +50,7 @@ def read_proof(raw: bytes, device_key: bytes) -> PartyProof | None:
     """Decode a proof; None unless it is valid for this device."""
     try:
         proof = msgspec.msgpack.decode(raw, type=PartyProof)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return None
     return proof if verify(proof.key, _DEVICE_LABEL + device_key, proof.signature) else None
 

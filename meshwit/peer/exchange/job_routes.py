@@ -3,8 +3,6 @@
 Only the messages between a step's leader and its worker pass, in either direction. Any other ends the link.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import deque

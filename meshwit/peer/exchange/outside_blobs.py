@@ -4,8 +4,6 @@ The outsider sees only what it has sent and what was named to it. So it cannot u
 and learns of no other holders. The store is deleted with the link.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

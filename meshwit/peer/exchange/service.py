@@ -1,7 +1,5 @@
 """Assemble the exchange of a running peer. Shell."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

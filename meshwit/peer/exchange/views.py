@@ -1,7 +1,5 @@
 """Partners, boards and offers in the control API."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

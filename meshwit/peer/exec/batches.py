@@ -1,11 +1,9 @@
 """The input and output of a pool: items with numbers, and their outcomes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, TypeAlias
+from typing import Any
 
 from meshwit.codec import Buffer, Codec, LargeBytes
 from meshwit.model.activity_warnings import ActivityWarning
@@ -90,6 +88,6 @@ class BatchResults:
         return values
 
 
-OnResults: TypeAlias = Callable[[BatchResults], None]
-OnStarted: TypeAlias = Callable[[int], None]
-OnDeath: TypeAlias = Callable[[int, str], None]
+type OnResults = Callable[[BatchResults], None]
+type OnStarted = Callable[[int], None]
+type OnDeath = Callable[[int, str], None]

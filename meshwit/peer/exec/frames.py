@@ -4,8 +4,6 @@ Each inline buffer begins at a multiple of 16 bytes of the inline part, so that 
 buffers normally go into a segment; they are inline only if no segment is available.
 """
 
-from __future__ import annotations
-
 import mmap
 import struct
 from collections.abc import Iterator, Sequence

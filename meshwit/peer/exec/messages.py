@@ -7,10 +7,8 @@ Both ways: `SegmentsFreed`.
 Values are sent as `Encoded`. A worker process does not know item numbers; it counts positions within the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import msgspec
 
@@ -27,9 +25,9 @@ class SegmentRef(msgspec.Struct, frozen=True, array_like=True):
     size: int
 
 
-Place: TypeAlias = int | SegmentRef
+type Place = int | SegmentRef
 """Place of a buffer: in this frame behind the message (given by its size in bytes), or in a segment."""
-Later: TypeAlias = Callable[[Iterator[None]], None]
+type Later = Callable[[Iterator[None]], None]
 """Schedules a large copy to run in chunks."""
 
 
@@ -45,7 +43,7 @@ class Encoded(msgspec.Struct, frozen=True, array_like=True):
         return (copy_if_small(self.header), found) if self.header or not found else (memoryview(found[-1]), found[:-1])
 
 
-FailureKind: TypeAlias = Literal["raised", "unencodable", "unloadable", "killed", "timeout", "memory", "unstartable"]
+type FailureKind = Literal["raised", "unencodable", "unloadable", "killed", "timeout", "memory", "unstartable"]
 
 
 CUT_OFF: Final = "ForeignFileError"
@@ -177,8 +175,8 @@ class BlobChunk(msgspec.Struct, frozen=True, array_like=True, tag=14):
     is_last: bool
 
 
-ToWorker: TypeAlias = PrepareTask | RunItems | RecallItems | Flush | Release | Stop | SegmentsFreed
-FromWorker: TypeAlias = WorkerReady | RunResults | Recalled | SegmentsFreed | BlobChunk
+type ToWorker = PrepareTask | RunItems | RecallItems | Flush | Release | Stop | SegmentsFreed
+type FromWorker = WorkerReady | RunResults | Recalled | SegmentsFreed | BlobChunk
 
 _encoder: Final = msgspec.msgpack.Encoder()
 _to_worker: Final[msgspec.msgpack.Decoder[ToWorker]] = lazy_object(lambda: msgspec.msgpack.Decoder(ToWorker))

@@ -1,7 +1,5 @@
 """Batches that a pool has not finished: their items by position, and the calls that report results to the submitter."""
 
-from __future__ import annotations
-
 import array
 import asyncio
 import itertools
@@ -294,5 +292,5 @@ def _split_list(data: LargeBytes) -> list[msgspec.Raw]:
     """The items of an encoded list, without decoding them; empty if it is not a list."""
     try:
         return msgspec.msgpack.decode(data, type=list[msgspec.Raw])
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return []

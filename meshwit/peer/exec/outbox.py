@@ -5,8 +5,6 @@ The setup of a step is placed once for all worker processes. Messages to one pro
 messages wait behind them.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import starmap

@@ -4,8 +4,6 @@ If the loop can watch descriptors, reads and writes happen on the loop itself, a
 and its handling. Elsewhere (Windows) two threads per worker process do the same.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

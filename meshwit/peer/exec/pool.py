@@ -5,8 +5,6 @@ involved. The caller keeps the pool busy: while ``wants_more()``, it submits a b
 outcomes in chunks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -432,7 +430,7 @@ class WorkerPool:
             buffers = (
                 self._outbox.arrived(message.values, inline, worker.name) if isinstance(message, RunResults) else []
             )
-        except (msgspec.MsgspecError, FrameError, SegmentError, UnicodeDecodeError, RecursionError):
+        except msgspec.MsgspecError, FrameError, SegmentError, UnicodeDecodeError, RecursionError:
             worker.kill(0.0)  # none of its messages can be trusted
             return
         now = self._loop.time()

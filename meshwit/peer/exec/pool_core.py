@@ -12,8 +12,6 @@ positions.
 death of a worker process costs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Final

@@ -6,8 +6,6 @@ front of the queue without a charge. If processes die one after another without 
 all, the next start is delayed, longer each time.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from meshwit.peer.exec.messages import TaskFailure

@@ -10,8 +10,6 @@ its step's `tasks_max`. A step with a **template** claims none: its processes be
 A process **warms up** while it loads a call that it has given back. It exits when another tenant needs its slot.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Set as AbstractSet
 from typing import Final

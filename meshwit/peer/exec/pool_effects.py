@@ -1,9 +1,6 @@
 """Effects of `PoolCore`: each of its methods returns a list of these, to be carried out in order."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TypeAlias
 
 import msgspec
 
@@ -109,8 +106,6 @@ class TakenBack(msgspec.Struct, frozen=True):
     finished: bool
 
 
-BatchEffect: TypeAlias = BatchStarted | BatchFinished | DeliverResults | DeliverFailure | TakenBack
+type BatchEffect = BatchStarted | BatchFinished | DeliverResults | DeliverFailure | TakenBack
 """Effects for the user who submitted the batch."""
-Effect: TypeAlias = (
-    Spawn | Kill | StopWorker | SendPrepare | SendRun | SendRecall | SendFlush | SendRelease | BatchEffect
-)
+type Effect = Spawn | Kill | StopWorker | SendPrepare | SendRun | SendRecall | SendFlush | SendRelease | BatchEffect

@@ -5,8 +5,6 @@ is lost.
 dropped, or with its batch when the step is cancelled.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet

@@ -1,8 +1,6 @@
 """Starts the processes that become worker processes. Each reads its configuration from its pipe, so that one can start
 before there is a pool: `meshwit run` starts some while it reads the script."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
@@ -10,7 +8,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple, Protocol, TypeAlias
+from typing import IO, Any, Final, NamedTuple, Protocol
 
 import meshwit
 from meshwit.environments import MANIFEST
@@ -59,7 +57,7 @@ class ChildProcess(Protocol):
     def kill(self) -> None: ...
 
 
-Fork: TypeAlias = Callable[[Path, Sequence[int]], ChildProcess]
+type Fork = Callable[[Path, Sequence[int]], ChildProcess]
 """Starts a worker process, given the folder of its pool, and its standard streams and lifeline. Raises OSError."""
 
 

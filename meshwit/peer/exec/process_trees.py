@@ -1,7 +1,5 @@
 """Trees of processes below a worker process: measures their memory, and ends them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

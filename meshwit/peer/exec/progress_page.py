@@ -5,8 +5,6 @@ the task at fault. Writing takes about 50 ns. The clock is `time.perf_counter_ns
 share.
 """
 
-from __future__ import annotations
-
 import mmap
 from pathlib import Path
 from typing import Final, NamedTuple

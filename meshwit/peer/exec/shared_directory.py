@@ -3,8 +3,6 @@
 A pool shares its directory with its worker processes, and a peer another with the peers of its device.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -12,8 +12,6 @@ cost more than a copy. Before Python 3.13 a mapping holds a file descriptor, so 
 Files work on all systems; in ``/dev/shm`` they are memory. Safe for several threads.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import mmap
@@ -143,7 +141,7 @@ class Segments:
                 return None
             try:
                 return self._lease(self._own_map(own), SegmentRef(own.name, 0, size), "")
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 self._discard(own)
                 return None
 
@@ -384,7 +382,7 @@ class Segments:
                 own = self._make(buffer, size)
             else:
                 self._own_map(own)[:size] = buffer
-        except (OSError, ValueError):
+        except OSError, ValueError:
             if own is not None:
                 self._discard(own)
             return None
@@ -419,7 +417,7 @@ class Segments:
                 else:
                     self._own_map(own)[at : at + part.nbytes] = part
                 yield
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._files.remove(own.name)  # its readers fail, rather than read a part
         else:
             own.is_unfilled = False

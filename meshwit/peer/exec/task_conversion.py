@@ -1,7 +1,5 @@
 """Converts the results of third-party code within a task to script values."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

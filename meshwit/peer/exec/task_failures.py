@@ -1,7 +1,5 @@
 """Task failures as a worker reports them: type, message, location, and only the activity's frames."""
 
-from __future__ import annotations
-
 import os
 import traceback
 from types import TracebackType

@@ -4,8 +4,6 @@ The peer that started this process names the controllers, as `module:class` from
 over a network chooses what is imported.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -4,8 +4,6 @@ Each of them starts a thread for every core of the device by default. Where a ta
 other: twelve singular value decompositions take ten times as long. Variables that the user has set are respected.
 """
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

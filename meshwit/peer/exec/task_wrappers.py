@@ -1,9 +1,7 @@
 """Wraps a task's function in a worker process: gives it its files, defers its write, or sums it over a group."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -20,7 +18,7 @@ from meshwit.peer.exec.task_conversion import load_converting
 from meshwit.plugins.context import Context
 from meshwit.plugins.registry import Registry
 
-Task: TypeAlias = Callable[[Any], Any]
+type Task = Callable[[Any], Any]
 TOTAL_BYTES_MAX: Final = 4096
 """A larger total is returned as a blob, so that the leader's memory does not grow with the number of groups."""
 _TOTAL: Final = "application/x-meshwit-total"

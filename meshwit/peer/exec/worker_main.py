@@ -9,8 +9,6 @@ An error in a task fails only that task: exceptions, ``sys.exit``, values that c
 process, the pool finds it by the progress page.
 """
 
-from __future__ import annotations
-
 import array
 import atexit
 import builtins

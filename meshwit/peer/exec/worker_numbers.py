@@ -3,8 +3,6 @@
 Programs use the number as an index, such as that of a GPU. So a new process gets the lowest one that is free.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Hashable
 

@@ -1,7 +1,5 @@
 """One worker process from the side of the pool: its start, its messages, its end, and the removal of its files."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -10,7 +8,7 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple, TypeAlias
+from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 import psutil
@@ -38,8 +36,8 @@ _LOOK_S: Final = 0.002
 _FAMILY_AFTER_S: Final = 0.1
 """Delay before searching for a task's child processes, which scans every process on the device."""
 
-OnFrame: TypeAlias = Callable[[int, "WorkerProcess", memoryview, memoryview], None]
-OnExit: TypeAlias = Callable[[int, "WorkerProcess", Progress], None]
+type OnFrame = Callable[[int, "WorkerProcess", memoryview, memoryview], None]
+type OnExit = Callable[[int, "WorkerProcess", Progress], None]
 
 
 class WorkerProcess:

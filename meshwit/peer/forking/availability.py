@@ -1,7 +1,5 @@
 """Whether this system forks its worker processes. Unlike most of this package, it can be imported on every system."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The fork server of a device, which has imported meshwit itself."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

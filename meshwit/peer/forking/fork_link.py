@@ -1,7 +1,5 @@
 """The peer's end of a `fork_server`. Nothing here waits, since a server may still be importing, or short of a core."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

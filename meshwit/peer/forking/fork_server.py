@@ -9,8 +9,6 @@ It begins with ("ready",). It reaps a process only once that is released, so tha
 direct child would. `multiprocessing` has such a server too, but that reaps at once and imports the main module.
 """
 
-from __future__ import annotations
-
 import importlib
 import marshal
 import os

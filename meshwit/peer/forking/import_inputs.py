@@ -1,7 +1,5 @@
 """Notes what the imports of a template have used, and finds out whether they would still give the same result."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import importlib
@@ -140,7 +138,7 @@ def _list_loaded_files() -> Iterator[str]:
 def _stamp(path: str, *, is_listed: bool) -> object:
     try:
         found = os.stat(path)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     if stat.S_ISDIR(found.st_mode):
         return found.st_mode, found.st_mtime_ns if is_listed else 0

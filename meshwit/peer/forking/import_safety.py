@@ -1,7 +1,5 @@
 """Finds what an import has left in a process that its forks must not share."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import os

@@ -1,7 +1,5 @@
 """Owns the fork server of this device, and starts worker processes from it, in views too."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Keeps the templates of this device, and starts the worker processes of Python programs from them."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import time

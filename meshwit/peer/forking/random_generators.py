@@ -5,8 +5,6 @@ system gets a new seed in each fork. For any other, only the import knows how to
 replaced that an import has drawn already, as SymPy does to keep the symbols of different processes apart.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pickle

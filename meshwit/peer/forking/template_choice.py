@@ -1,7 +1,5 @@
 """Decides which template may serve a Python program, and what a new one imports. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final

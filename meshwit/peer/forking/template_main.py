@@ -3,8 +3,6 @@
 Before ("ready",), it may send ("unsafe", module, reason) and end. The argument of each request is a `ProgramStart`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import os

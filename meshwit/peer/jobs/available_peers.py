@@ -4,8 +4,6 @@ All of it follows from the records that members publish. A peer works for the jo
 its member record is known; a change of its slots, capabilities, controllers or load reaches the jobs at once.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

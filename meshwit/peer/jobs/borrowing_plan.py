@@ -1,7 +1,5 @@
 """Finds the files that a script would send to lenders, by running it up to its first computation or change."""
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Iterator, Sequence

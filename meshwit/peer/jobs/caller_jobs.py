@@ -4,8 +4,6 @@ A caller opens a stream per kind of call, and again when its code changes; users
 is stored, since the caller has the results.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Check user-typed scripts and parse their parameters."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import Any

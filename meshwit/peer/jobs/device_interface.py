@@ -3,8 +3,6 @@
 `JobEngine` supplies real ones and simulations their own; `JobServices` is built from either.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol

@@ -3,8 +3,6 @@
 The values stay on the peer, with their types. A browser gets only text to show, and names the values that it keeps.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -60,7 +58,7 @@ class EarlierArguments:
             blobs = await asyncio.to_thread(
                 lambda: {name: list(engine.codec.encode_with_blobs(value).blobs) for name, value in values.items()}
             )
-        except (PeerError, CodecError, ValueError, TypeError):  # other controllers are installed here
+        except PeerError, CodecError, ValueError, TypeError:  # other controllers are installed here
             return {}
         return {name: value for name, value in values.items() if await self._obtain(blobs[name])}
 
@@ -84,7 +82,7 @@ class EarlierArguments:
     def _list_parameters(self, text: str, filename: str, job: str) -> Sequence[JobParameter]:
         try:
             return named_job(compile_script(text, self._engine.registry.offer, filename), job).parameters
-        except (ScriptError, ParameterError):
+        except ScriptError, ParameterError:
             raise PeerError("the script of that job cannot be compiled on this device") from None
 
     async def _find(self, job: str) -> tuple[JobSpec, Sequence[Buffer]] | None:

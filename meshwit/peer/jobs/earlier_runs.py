@@ -1,7 +1,5 @@
 """Find a job's earlier runs: what the last one cost, and which are unfinished. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import PurePath
 

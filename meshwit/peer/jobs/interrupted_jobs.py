@@ -5,8 +5,6 @@ there when that device returns. Any peer with a job's records may resume it: onl
 and those are recomputed. If two start at once, failover keeps one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
@@ -143,5 +141,5 @@ class InterruptedJobs:
     def _read_resume_counts(self) -> dict[str, int]:
         try:
             return msgspec.json.decode(self._file.read_bytes(), type=dict[str, int])
-        except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+        except OSError, msgspec.MsgspecError, UnicodeDecodeError:
             return {}

@@ -3,8 +3,6 @@
 It also stores the speeds of peers and the durations of items that jobs have shown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
@@ -578,7 +576,7 @@ def _read(file: Path) -> ObservedPerformance:
     try:
         if file.stat().st_size <= _FILE_BYTES_MAX:
             return msgspec.msgpack.decode(file.read_bytes(), type=ObservedPerformance)
-    except (OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         pass
     return ObservedPerformance()
 

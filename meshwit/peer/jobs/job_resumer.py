@@ -1,7 +1,5 @@
 """Resumes stored jobs that no peer leads: interrupted, held, failed, cancelled or completed. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import stat
@@ -167,7 +165,7 @@ def _changed_at(folder: str, name: str) -> float:
     """When a file was written, or put there with its older date; 0 if there is none."""
     try:
         found = Path(folder, name).stat()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0.0
     # Ignore future dates, as left by cameras with a wrong clock.
     written = found.st_mtime if found.st_mtime <= time.time() else 0.0
@@ -177,7 +175,7 @@ def _changed_at(folder: str, name: str) -> float:
 def _match_files(folder: str, pattern: str) -> list[str]:
     try:
         return patterns.matching_files(Context(BlobStore(user_folder()), [Path(folder)], Path(folder)), pattern)
-    except (OSError, ValueError):  # its folder is gone
+    except OSError, ValueError:  # its folder is gone
         return []
 
 

@@ -4,8 +4,6 @@ The wiring is always the same: real peers pass a `JobDevice` of processes, files
 virtual time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple

@@ -1,7 +1,5 @@
 """Jobs that a peer knows without asking others: those that it leads or led, and those in its store. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
@@ -261,7 +259,7 @@ class KnownJobs:
         try:
             account = await self._replicated.replication.remembered.account(job)
             encoded = account.events or await self._recorded_events(job)
-        except (LookupError, job_store.StoreError, CodecError):
+        except LookupError, job_store.StoreError, CodecError:
             return []
         found = map(decode_event, encoded)
         return [event for event in found if event is not None and event.number > after]

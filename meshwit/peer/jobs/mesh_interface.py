@@ -1,7 +1,5 @@
 """The mesh interface for jobs: identify members, reach them, and find remote leaders."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Routes messages about jobs to the service that they are for, and refuses steps of overruled leaders. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence

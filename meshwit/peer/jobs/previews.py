@@ -4,8 +4,6 @@ They are made sequentially on a thread, and the latest are cached in memory. The
 extra, or for unreadable images.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import zipfile
@@ -79,5 +77,5 @@ def _preview(file: Path) -> bytes:
                 return found
         image.thumbnail((SIDE // 2, SIDE // 2))
         return encode_image(image, "WEBP", QUALITIES[-1])
-    except (ImportError, ValueError, OSError, zipfile.BadZipFile):
+    except ImportError, ValueError, OSError, zipfile.BadZipFile:
         return b""

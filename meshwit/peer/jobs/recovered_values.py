@@ -1,7 +1,5 @@
 """Decodes recovered work and gives it to a leader. These functions run through `LeaderService.apply`."""
 
-from __future__ import annotations
-
 import io
 import pickle
 from collections.abc import Sequence
@@ -48,7 +46,7 @@ def learn_records(leader: JobLeader, codec: Codec, now: float, replay: Replay) -
     """Give a leader the results that other leaders recorded. Unreadable ones are computed again."""
     try:
         return _learn(leader, replay.decode(codec), now)
-    except (CodecError, RecordsTooLargeError):
+    except CodecError, RecordsTooLargeError:
         return []
 
 

@@ -5,8 +5,6 @@
 local leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -393,7 +391,7 @@ class ReplicatedJobs:
             return spec
         try:
             return (await stored.specification(job))[0]
-        except (StoreError, LookupError):
+        except StoreError, LookupError:
             return None
 
     async def abandon(self, job: str) -> bool:

@@ -1,7 +1,5 @@
 """Decides which peers become the standbys of the jobs led here. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from meshwit.model.ids import PeerId

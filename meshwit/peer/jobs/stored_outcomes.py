@@ -4,12 +4,10 @@ Records hold what tasks and waits gave, not the values of variables: the script 
 loop of the script runs again too, so all of it runs in a `ScriptHost`, and a slow outcome is read once for all who ask.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -39,7 +37,7 @@ from meshwit.plugins.registry import OWN
 SLOW_S: Final = 1.0
 KEPT_S: Final = 60.0
 """How long to cache an outcome that took over `SLOW_S` to read."""
-_Read: TypeAlias = tuple[JobScript, Outcome]
+type _Read = tuple[JobScript, Outcome]
 
 
 class StoredOutcomes:

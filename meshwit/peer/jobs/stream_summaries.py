@@ -1,7 +1,5 @@
 """Keeps the jobs of Python callers and attached commands in the list when their peer restarts. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

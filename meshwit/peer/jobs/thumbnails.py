@@ -1,14 +1,12 @@
 """Result thumbnails, made on the device holding the file and kept after the results are gone. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
 import weakref
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -27,7 +25,7 @@ if TYPE_CHECKING:
 
 KEPT_MAX: Final = 100
 """Thumbnails kept per job, spread evenly over its results."""
-Ask: TypeAlias = Callable[[str, int], Awaitable[bytes]]
+type Ask = Callable[[str, int], Awaitable[bytes]]
 _HASH: Final = re.compile("[0-9a-f]{64}")
 _views: Final = lazy_object(lambda: msgspec.msgpack.Decoder(list[ResultView]))
 

@@ -1,7 +1,5 @@
 """Renders a scene that a browser has uploaded. Only the uploaded files are sent, and the scene's scripts never run."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import tempfile

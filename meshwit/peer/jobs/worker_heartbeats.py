@@ -1,7 +1,5 @@
 """Times the heartbeats that a worker sends its leaders: four a second, or fewer if they ask. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ Reports pass through here to the dispatcher. A report about items counts only if
 step; the dispatcher and its schedulers ignore the other reports of peers that are not workers of the step.
 """
 
-from __future__ import annotations
-
 import abc
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial

@@ -1,9 +1,7 @@
 """A leader's effects: plain data for its shell to perform."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -222,8 +220,8 @@ class FindWorkers(msgspec.Struct, frozen=True):
     count: int
 
 
-RecordEffect: TypeAlias = RecordAnswer | RecordResults | RecordConclusion | RecordIntent | RecordSleep
-Effect: TypeAlias = (
+type RecordEffect = RecordAnswer | RecordResults | RecordConclusion | RecordIntent | RecordSleep
+type Effect = (
     PrepareStep
     | Assign
     | SendToWorker

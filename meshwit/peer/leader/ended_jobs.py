@@ -4,8 +4,6 @@ Only jobs that outlive their leader are kept here. The outcome of others is with
 nobody else holds it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from typing import Final

@@ -5,8 +5,6 @@ several items read, become blobs, which a device fetches once. The leader's own 
 A task's file is written when its first result arrives, so duplicate and lost attempts leave nothing behind.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile
@@ -135,7 +133,7 @@ class TaskFolder:
                 self._reading.resolve(path)
             except UnsentPathError as reason:
                 return str(reason)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 continue
         return ""
 

@@ -4,11 +4,8 @@ A step that changes files waits until the records before it are durable, so that
 the same arguments. Any step waits for a disk that is far behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
-from typing import TypeAlias
 
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import Effect, PrepareStep, SendToWorker
@@ -16,7 +13,7 @@ from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_messenger import HEARD_S, WorkerMessenger
 from meshwit.peer.sched.effects import Assign
 
-Waiting: TypeAlias = PrepareStep | Assign | SendToWorker
+type Waiting = PrepareStep | Assign | SendToWorker
 
 
 class HeldMessages:

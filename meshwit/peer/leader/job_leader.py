@@ -4,8 +4,6 @@ It runs the interpreter, resolves commands from the journal where possible, turn
 dispatcher to distribute, and emits events. It makes no decisions about processes.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import math

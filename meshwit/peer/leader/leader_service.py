@@ -1,7 +1,5 @@
 """Leader service: starts the leaders of this peer's jobs, and performs their effects. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import secrets
@@ -11,7 +9,7 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar, assert_never
+from typing import Any, Final, assert_never
 
 import msgspec
 
@@ -88,7 +86,6 @@ from meshwit.peer.sched.effects import Assign
 from meshwit.plugins.registry import Registry
 from meshwit.pycall.caller_context import CallerContext
 
-T = TypeVar("T")
 QUICK_CALLS_PER_TURN: Final = 100
 """Quick calls that a job makes one after the other, in about 5 ms, before others have a turn."""
 LANES_INTERVAL_S: Final = 0.1
@@ -271,7 +268,7 @@ class LeaderService:
             return leader.request("apply", function, *arguments)
         return function(leader, self._codec, self._loop.time(), *arguments)
 
-    async def evaluate(self, running: RunningJob, function: Callable[..., T], *arguments: Any) -> T:
+    async def evaluate[T](self, running: RunningJob, function: Callable[..., T], *arguments: Any) -> T:
         """Return `function(leader, *arguments)` from the leader's process. Unlike `apply`, it causes no effects."""
         if isinstance(running.leader, LeaderProxy):
             return await running.leader.evaluate(function, *arguments)

@@ -5,8 +5,6 @@ goes on importing between them, and may read the caller's files in the name of a
 The worker's side is `worker.persistent_steps`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -39,7 +37,7 @@ class _Caller:
         last_steps: the latest step at each worker.
     """
 
-    process: psutil.Process
+    process: "psutil.Process"  # noqa: UP037 - a dataclass would evaluate it, and so import psutil
     job: RunningJob
     ended_at: float = 0.0
     steps: dict[int, None] = field(default_factory=dict)
@@ -50,7 +48,7 @@ def find_process(pid: int) -> psutil.Process | None:
     """Return a running process of this device. A caller in a container has an id that means nothing here."""
     try:
         return psutil.Process(pid) if pid > 0 else None
-    except (psutil.Error, OverflowError):
+    except psutil.Error, OverflowError:
         return None
 
 

@@ -1,7 +1,5 @@
 """A job or stream that this peer leads: its leader core, watchers and recorder. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

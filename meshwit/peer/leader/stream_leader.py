@@ -6,8 +6,6 @@ stream. Any number of items may be appended; the scheduler holds at most `IN_FLI
 the rest wait in order.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from array import array

@@ -1,7 +1,5 @@
 """The parts of a leader's effects that read script values. They run in whichever process has the leader."""
 
-from __future__ import annotations
-
 import array
 from collections.abc import Mapping, Sequence
 from functools import partial

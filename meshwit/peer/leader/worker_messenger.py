@@ -5,11 +5,9 @@ fetch them from this peer and from each other, and use them in place. While they
 about the step to other peers wait, in their order. The worker processes of this peer get the buffers directly.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import msgspec
 
@@ -64,7 +62,7 @@ class BufferStore(Protocol):
         """Undo one `pin`."""
 
 
-StepMessage: TypeAlias = OpenStep | AssignBatch | ReturnItems | CancelItems | CloseStep
+type StepMessage = OpenStep | AssignBatch | ReturnItems | CancelItems | CloseStep
 """A leader's message about a step."""
 
 

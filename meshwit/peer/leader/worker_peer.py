@@ -1,7 +1,5 @@
 """A peer that may work for a job, as the job's leader knows it. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 import msgspec

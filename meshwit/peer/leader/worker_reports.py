@@ -1,11 +1,9 @@
 """Worker reports: reads the messages of workers and hands them to the leaders of their steps. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import Final, Protocol, TypeAlias, assert_never
+from typing import Final, Protocol, assert_never
 
 from meshwit import events
 from meshwit.codec import Buffer, Codec
@@ -42,7 +40,7 @@ OLDER: Final = "it has an older meshwit, which does not know this kind of task"
 REPORTED_MAX: Final = 256
 """Maximum number of tasks per peer that may report progress."""
 
-Fetch: TypeAlias = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
+type Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
 
 

@@ -5,8 +5,6 @@ the hosts named with `--peer`, which may be host names whose addresses change. T
 are stored. `AddressBook` decides; `AddressBookFile` stores it in a file, written whole at most every few seconds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -8,8 +8,6 @@ failed.
 Pure. `now` is monotonic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 
@@ -83,6 +81,6 @@ def decode_need(payload: bytes) -> list[str]:
     """The activities in the `need` record of a peer; empty if it cannot be read. Never raises."""
     try:
         needs = msgspec.msgpack.decode(payload, type=dict[str, list[str]])
-    except (msgspec.MsgspecError, ValueError, RecursionError):  # ValueError: invalid UTF-8
+    except msgspec.MsgspecError, ValueError, RecursionError:  # ValueError: invalid UTF-8
         return []
     return [one for one in needs.get("activities", []) if 0 < len(one) <= NAME_CHARS_MAX][:ACTIVITIES_MAX]

@@ -6,8 +6,6 @@ a core is free; scores are refreshed after the device has been idle for a while.
 `update_load`, so an idle peer needs no timer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -270,6 +268,6 @@ class BenchmarkService:
             self._folder.mkdir(parents=True, exist_ok=True)
             while (lock := FileLock.take(self._folder / LOCK_FILE)) is None and self._loop.time() < until:
                 await asyncio.sleep(LOCK_EVERY_S)
-        except (OSError, TrustError):
+        except OSError, TrustError:
             return None
         return lock

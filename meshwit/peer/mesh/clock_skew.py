@@ -1,7 +1,5 @@
 """Detect clock skew against other devices: certificates and limits need synchronized clocks. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ are published. In a wider mesh its speed class, its other capabilities and the a
 published too, so that leaders find workers beyond their view.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import math
@@ -116,7 +114,7 @@ def addresses_in(payload: bytes) -> list[Address]:
     """The addresses in a directory record; invalid ones are left out. Never raises."""
     try:
         addresses = msgspec.msgpack.decode(payload, type=tuple[tuple[str, int], ...])
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return []
     found = []
     for host, port in addresses[:8]:

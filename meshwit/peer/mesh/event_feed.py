@@ -1,7 +1,5 @@
 """Broadcast mesh events to this peer's subscribers."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -5,8 +5,6 @@ its link. A message that must arrive goes over the link, which is dialled if the
 wait. Between sites, datagrams use the link too, since routers may not pass them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence

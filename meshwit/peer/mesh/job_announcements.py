@@ -1,7 +1,5 @@
 """Report job starts and completions as mesh events; each leader publishes its latest in a record. Shell."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A dial tries the local network first. But a VPN may be the only address that is 
 link is up. The peer with the lower id then moves the link, so that two moves never compete.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Gossip carries every report to all peers, so small changes are not announced. Pure.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshwit.peer.mesh.peer_records import LoadProfile

@@ -1,7 +1,5 @@
 """The current `member` record of this peer, in one place, since its addresses change while it runs."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

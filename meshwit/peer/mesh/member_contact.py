@@ -4,8 +4,6 @@ Contact starts with `begin`. A `ContactListener` is called with each event after
 peers use this class too, over a simulated network.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
 from contextlib import suppress

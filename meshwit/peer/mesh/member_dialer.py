@@ -3,8 +3,6 @@
 These links stay until they end by themselves, so their number is limited.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from typing import Final

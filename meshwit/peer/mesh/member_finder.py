@@ -4,8 +4,6 @@ An mDNS sighting is only a hint for dialling. All known addresses are retried un
 supplies addresses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine, Sequence

@@ -5,8 +5,6 @@ which gossip also knows completely, and one peer at each greater distance, so th
 peers. Both ends mostly make the same choice; otherwise the one that wants the link keeps it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final

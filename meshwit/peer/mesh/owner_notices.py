@@ -5,8 +5,6 @@ resolved or has not recurred for a while. One-off events are also shown once, th
 while.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -7,10 +7,8 @@ Every payload is a MessagePack map, so older and newer peers read the fields the
 once, here: strings are truncated and numbers limited to their ranges.
 """
 
-from __future__ import annotations
-
 from math import isfinite
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -32,8 +30,6 @@ PENDING_MAX: Final = 16
 ENDS_AT: Final = "peer.ends"
 """The capability that marks a temporary peer; see `UpOptions.ends_at`."""
 FORGOTTEN_MAX: Final = 32
-
-P = TypeVar("P", bound=msgspec.Struct)
 
 
 class MemberProfile(msgspec.Struct, frozen=True):
@@ -103,11 +99,11 @@ def encode(profile: msgspec.Struct) -> bytes:
     return msgspec.msgpack.encode(profile)
 
 
-def decode(payload: bytes, form: type[P]) -> P | None:
+def decode[P: msgspec.Struct](payload: bytes, form: type[P]) -> P | None:
     """Decode a payload and sanitize its values; None if malformed."""
     try:
         profile = msgspec.msgpack.decode(payload, type=form)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return None
     match profile:
         case MemberProfile():

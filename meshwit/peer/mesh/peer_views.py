@@ -1,7 +1,5 @@
 """Convert gossiped records into `PeerView`s for display. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

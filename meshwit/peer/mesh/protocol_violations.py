@@ -1,7 +1,5 @@
 """Log and display protocol violations by members, with rate limiting. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

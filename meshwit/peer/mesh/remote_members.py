@@ -4,8 +4,6 @@ These are **anchors**, which have public addresses, and partners from an exchang
 back, because their datagrams do not pass NAT.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The latest records of each peer, decoded once when they arrive. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final

@@ -3,8 +3,6 @@
 The files are small and worthless to others; a damaged one counts as missing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path
@@ -91,7 +89,7 @@ def load_state(folder: Path) -> SavedState:
     """The state saved in a profile's folder."""
     try:
         state = msgspec.json.decode((folder / FILE).read_bytes()[:_FILE_BYTES_MAX], type=SavedState)
-    except (OSError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except OSError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return SavedState()
     return msgspec.structs.replace(
         state,
@@ -125,7 +123,7 @@ def save_state(folder: Path, state: SavedState) -> bool:
     """Saves the state; False if that is not possible: a full disk is no reason to fail."""
     try:
         save_private(folder / FILE, msgspec.json.encode(state))
-    except (OSError, TrustError):
+    except OSError, TrustError:
         return False
     return True
 

@@ -4,8 +4,6 @@ a wrong clock, a full disk. Shell.
 Past events stay in `meshwit doctor` for a while; ongoing ones stay on screen until resolved.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

@@ -1,7 +1,5 @@
 """Watches the load, the addresses and the installed controllers of this device, and publishes changes. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -3,8 +3,6 @@
 Installers add and remove folders, and editors write files, so timestamps reveal their work cheaply.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping

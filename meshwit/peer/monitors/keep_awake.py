@@ -1,7 +1,5 @@
 """Keeps a device on mains power from sleeping while it has work. To a system, computing does not count as use."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

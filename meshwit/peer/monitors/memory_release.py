@@ -3,8 +3,6 @@
 Python runs a full collection only once in thousands of small jobs, and glibc keeps freed memory until it is trimmed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Callable

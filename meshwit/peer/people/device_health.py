@@ -4,8 +4,6 @@ A leader publishes the items that failed on a device but succeeded on another, a
 finishes such work again. A drain is a record too, so it outlasts restarts and reaches a device that is off.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ Each change is a record under the device's topic. The device applies those of it
 itself, which acknowledges them and keeps the limits if their author leaves.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A link's key stays on its **host**, which posts only the guest's name. The host 
 a host that was offline applies when it returns.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping
 from typing import Annotated, Final, NamedTuple

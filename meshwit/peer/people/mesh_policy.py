@@ -1,7 +1,5 @@
 """The job policy of a mesh, from the bulletin, the certificates and the owners of devices. Core."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Mapping
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """List, change and remove the people of the mesh. Shell."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Collection, Mapping

@@ -4,8 +4,6 @@ The remover cancels the jobs that it reaches. For the others, each leader cancel
 host those of its revoked links.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """The control API's routes for people, the queue, usage and the limits of devices."""
 
-from __future__ import annotations
-
 import msgspec
 from starlette.routing import BaseRoute
 

@@ -5,18 +5,15 @@ new device may decline it. The admitting peer therefore publishes who invited th
 This decides only whose share and jobs it has, and with whom it is removed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from meshwit.model.ids import PeerId
 
 SPONSOR: Final = "sponsor"
-T = TypeVar("T")
 
 
-def group_devices(
+def group_devices[T](
     owners: Mapping[PeerId, T], sponsors: Mapping[PeerId, PeerId], derived: Container[PeerId]
 ) -> dict[T, list[PeerId]]:
     """The devices of each person. An owner with only sponsored devices counts as a sponsor.

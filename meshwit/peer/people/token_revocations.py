@@ -4,8 +4,6 @@ Certificates do not say how a device was admitted. So the admitting peer publish
 Releases up to 0.1.3 neither publish nor read these records.
 """
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 from collections.abc import Collection, Iterator

@@ -4,8 +4,6 @@ Only the device that ran a task counts it, in records that no other device and n
 totals are plain sums, regardless of leaders and partitions.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Callable, Iterable
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """The weekly hours in which a device works for others, by its own clock. Core."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from meshwit.model.times import DAY_MINUTES, parse_periods

@@ -1,7 +1,5 @@
 """Apply roles to jobs: who may see, steer and run a job, and whose share it counts against. Core."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from meshwit.model.ids import PeerId, short_id

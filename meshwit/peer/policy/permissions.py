@@ -3,8 +3,6 @@
 Workers look up the leader of a step; leaders look up the workers that they send to.
 """
 
-from __future__ import annotations
-
 import enum
 from functools import cache
 from typing import Final

@@ -1,7 +1,5 @@
 """The table of what each role may do in the mesh. Core."""
 
-from __future__ import annotations
-
 import enum
 from typing import Final
 

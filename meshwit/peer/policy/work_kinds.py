@@ -1,7 +1,5 @@
 """Classify activities by the kind of work that a lender must offer to run them. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

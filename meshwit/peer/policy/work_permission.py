@@ -1,7 +1,5 @@
 """Decide whether the owner's condition lets the device work for the mesh now."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, assert_never
 
 from meshwit.bench.load import DeviceLoad

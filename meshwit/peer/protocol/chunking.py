@@ -7,11 +7,9 @@ interleave with a large one. A piece is a head plus a view of its buffer: sendin
 into its destination. Buffers readable through shared memory are sent by location only.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -39,15 +37,15 @@ _LONG_MESSAGE: Final = struct.Struct("<BI")
 """Kind, stream."""
 
 
-PlaceBuffer: TypeAlias = Callable[[Buffer, Later], SegmentRef | None]
+type PlaceBuffer = Callable[[Buffer, Later], SegmentRef | None]
 """Puts a buffer where the receiver can read it; None if it has to be sent."""
-ViewSegment: TypeAlias = Callable[[SegmentRef], Buffer]
+type ViewSegment = Callable[[SegmentRef], Buffer]
 """Reads a buffer that the sender has put there. Raises ValueError if there is none."""
-MakeRoom: TypeAlias = Callable[[int], memoryview]
+type MakeRoom = Callable[[int], memoryview]
 """Allocates a buffer of the given size. Raises MemoryError."""
 
 
-Frame: TypeAlias = tuple[bytes, Buffer]
+type Frame = tuple[bytes, Buffer]
 """A frame in two parts: its head, and the bytes after that."""
 PAUSE: Final[Frame] = (b"", b"")
 """Sentinel that yields to other tasks during a large copy into shared memory."""
@@ -182,7 +180,7 @@ class Unpacker:
             return None
         try:
             incoming = self._receive_piece(begun, missing)
-        except (TransferError, MemoryError):
+        except TransferError, MemoryError:
             return None
         end = incoming.size - incoming.missing
         return FrameTarget(incoming.data[end - missing : end], incoming.arrived)

@@ -1,7 +1,5 @@
 """Messages with which a device gets a caller's packages. They name no step, because a build may outlast its job."""
 
-from __future__ import annotations
-
 import msgspec
 
 from meshwit.environments.descriptions import PinnedPackages, PinQuery, WheelQuery

@@ -1,7 +1,5 @@
 """Encodes the events of a job in MessagePack, for other peers and for programs of the owner. Core."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec
@@ -36,7 +34,7 @@ def decode_event(data: bytes | msgspec.Raw) -> JobEvent | None:
     """Decode an event; None if this version does not know it."""
     try:
         return _DECODER.decode(data)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return None
 
 

@@ -3,8 +3,6 @@
 The body is one buffer. A view sends its requests only to a leader that has offered it.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 

@@ -1,9 +1,7 @@
 """The items of a job as people see them, and the requests that list, watch and steer them. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import Annotated, Final, Literal, TypeAlias
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -11,8 +9,8 @@ from meshwit.files.live_output import OutputChunk, OutputCursor
 from meshwit.model.display_text import one_line
 from meshwit.model.durations import format_duration
 
-ItemStatus: TypeAlias = Literal["running", "failed", "skipped", "stopped", "done", "waiting"]
-ItemAction: TypeAlias = Literal["requeue", "skip"]
+type ItemStatus = Literal["running", "failed", "skipped", "stopped", "done", "waiting"]
+type ItemAction = Literal["requeue", "skip"]
 STATUS_ORDER: Final[tuple[ItemStatus, ...]] = ("running", "failed", "skipped", "stopped", "done", "waiting")
 PAGE_ITEMS_MAX: Final = 10_000
 WATCHED_MAX: Final = 256

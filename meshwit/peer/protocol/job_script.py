@@ -1,7 +1,5 @@
 """The script of a job, for those who did not submit it."""
 
-from __future__ import annotations
-
 import msgspec
 
 

@@ -1,15 +1,11 @@
 """Outcomes whose values stay in a script process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from meshwit.codec import Codec
 from meshwit.outcome import Outcome
-
-T = TypeVar("T")
 
 
 class ScriptProcessError(Exception):
@@ -22,7 +18,7 @@ class LargeOutcome(Outcome, frozen=True, kw_only=True):
     convert: Callable[[Callable[[Outcome, Codec], Any]], Awaitable[Any]]
 
 
-async def convert_outcome(outcome: Outcome, codec: Codec, function: Callable[[Outcome, Codec], T]) -> T:
+async def convert_outcome[T](outcome: Outcome, codec: Codec, function: Callable[[Outcome, Codec], T]) -> T:
     """Call a picklable function with the whole outcome, where its values are. Raises ScriptProcessError."""
     if isinstance(outcome, LargeOutcome):
         return cast(T, await outcome.convert(function))

@@ -1,9 +1,5 @@
 """All messages on Channel.JOB."""
 
-from __future__ import annotations
-
-from typing import TypeAlias
-
 from meshwit.peer.protocol.environments import PackageRequest, PackageResponse
 from meshwit.peer.protocol.folders import FolderRequest, FolderResponse, ViewRequest, ViewResponse
 from meshwit.peer.protocol.peer_calls import PeerCall, PeerCallResult
@@ -11,7 +7,7 @@ from meshwit.peer.protocol.remote_jobs import WatchMessage
 from meshwit.peer.protocol.replication import SuccessionMessage
 from meshwit.peer.protocol.tasks import JobMessage
 
-PeerMessage: TypeAlias = (
+type PeerMessage = (
     JobMessage
     | SuccessionMessage
     | WatchMessage

@@ -6,11 +6,9 @@ If the leader is lost, a peer with compatible newer versions may resume the job,
 not known to differ.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from operator import eq
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -18,9 +16,9 @@ from meshwit.events import OTHER_BUILD
 from meshwit.plugins.builds import builds_differ
 from meshwit.plugins.packages import are_compatible, can_run, package_of
 
-Software: TypeAlias = dict[str, str]
+type Software = dict[str, str]
 """Versions by package."""
-Builds: TypeAlias = dict[str, str]
+type Builds = dict[str, str]
 """Builds by package, as far as they are known."""
 RECORDS_FORMAT_2: Final = {"meshwit-records": "2"}
 """Required by a job whose records may hold a `codec.ColumnTable`, or a step whose tasks use files. A peer of version

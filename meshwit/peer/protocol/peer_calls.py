@@ -1,7 +1,5 @@
 """Named requests between peers; see `jobs.remote.peer_calls`. The body is one buffer."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Summary of which peer did what in a job, stored with its outcome so that it survives a leader restart. Core."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any, Final
 

@@ -4,9 +4,7 @@ Each request has a key, which its responses carry. Events are sent in the contro
 events it does not know.
 """
 
-from __future__ import annotations
-
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -126,7 +124,7 @@ class JobReply(msgspec.Struct, frozen=True, array_like=True, tag=70):
     data: bytes = b""
 
 
-WatchMessage: TypeAlias = (
+type WatchMessage = (
     JobListQuery
     | JobList
     | WatchJob

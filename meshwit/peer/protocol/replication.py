@@ -6,9 +6,7 @@ leader announces itself to all peers, and any that knows a higher term replies w
 steps down.
 """
 
-from __future__ import annotations
-
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -22,9 +20,9 @@ RECORDS_MAX: Final = 4096
 """Records in one `AppendRecords`."""
 
 
-LogId: TypeAlias = tuple[int, PeerId]
+type LogId = tuple[int, PeerId]
 """Epoch and leader."""
-Versions: TypeAlias = dict[LogId, int]
+type Versions = dict[LogId, int]
 """Count of records in each log."""
 
 
@@ -122,7 +120,7 @@ class LeaderQuery(msgspec.Struct, frozen=True, array_like=True, tag=47):
     job: str
 
 
-SuccessionMessage: TypeAlias = (
+type SuccessionMessage = (
     LeaderNotice | StandbyRequest | StandbyRefusal | LogPositions | AppendRecords | LeaderHeartbeat | LeaderQuery
 )
 

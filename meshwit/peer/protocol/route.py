@@ -4,8 +4,6 @@ There is one writer. A message is sent immediately if its frames fit the link's 
 task writes it as the link drains. The queue is bounded by what leaders may assign and workers may hold.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

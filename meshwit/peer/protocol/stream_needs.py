@@ -1,7 +1,5 @@
 """A stream caller's requirements for peers and tasks, in addition to the activity's."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import msgspec

@@ -8,10 +8,8 @@ Values are encoded by `meshwit.codec`: the `header` is in the message, and the b
 (`protocol.chunking`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -24,7 +22,7 @@ from meshwit.requirements.resources import NO_RESOURCES, Resources
 
 ITEMS_MAX: Final = 1_000_000
 """Items in one message."""
-BlobRef: TypeAlias = tuple[str, int]
+type BlobRef = tuple[str, int]
 """Hash and size of a blob."""
 
 
@@ -307,9 +305,7 @@ class HandoverDone(msgspec.Struct, frozen=True, array_like=True, tag=20):
     epoch: int
 
 
-ToPeer: TypeAlias = OpenStep | AssignBatch | ReturnItems | CancelItems | CloseStep | ResultsDurable
-ToLeader: TypeAlias = (
-    StepRefused | SlotsGranted | BatchesBegun | TaskResults | ItemsReturned | WorkerHeartbeat | WorkerProcessDied
-)
-ToSuccessor: TypeAlias = HeldBatches | KeptResults | HandoverDone
-JobMessage: TypeAlias = ToPeer | ToLeader | ToSuccessor
+ToPeer = OpenStep | AssignBatch | ReturnItems | CancelItems | CloseStep | ResultsDurable
+ToLeader = StepRefused | SlotsGranted | BatchesBegun | TaskResults | ItemsReturned | WorkerHeartbeat | WorkerProcessDied
+type ToSuccessor = HeldBatches | KeptResults | HandoverDone
+type JobMessage = ToPeer | ToLeader | ToSuccessor

@@ -4,8 +4,6 @@ The leader records it, and viewers request the visible window. They get individu
 each lane's utilization in cells, plus bars for unsuccessful attempts. All times use the leader's clock.
 """
 
-from __future__ import annotations
-
 import zlib
 from typing import TYPE_CHECKING, Final
 

@@ -7,8 +7,6 @@ A rate is valid only for the same hardware (by fingerprint) and the same version
 worker process alone; the device scores show how all of them perform together.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 import time
@@ -252,7 +250,7 @@ def _read(file: Path) -> dict[str, list[Rate]]:
     try:
         with file.open("rb") as opened:
             return msgspec.json.decode(opened.read(_FILE_BYTES_MAX), type=dict[str, list[Rate]])
-    except (OSError, msgspec.MsgspecError, ValueError, RecursionError):
+    except OSError, msgspec.MsgspecError, ValueError, RecursionError:
         return {}
 
 
@@ -275,7 +273,7 @@ def decode_rates(payload: bytes) -> dict[str, tuple[float, Unit]]:
     """The rates that a peer reports, without impossible values; empty if the payload is invalid. Never raises."""
     try:
         reported = msgspec.msgpack.decode(payload, type=dict[str, tuple[float, Unit]])
-    except (msgspec.MsgspecError, ValueError, RecursionError):  # ValueError: a text that is not UTF-8
+    except msgspec.MsgspecError, ValueError, RecursionError:  # ValueError: a text that is not UTF-8
         return {}
     good = {name: entry for name, entry in reported.items() if _is_rate(name, entry[0])}
     return dict(list(good.items())[:RATES_MAX])

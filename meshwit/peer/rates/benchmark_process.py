@@ -5,8 +5,6 @@ This runs outside the peer because controller code creates the benchmark's argum
 crash. It prints one line of JSON to stdout: a `Rate` or an error message. The process exits when stdin closes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """Runs the benchmarks of activities in worker processes, with the same limits and the same clock as tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import tempfile

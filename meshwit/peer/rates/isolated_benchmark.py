@@ -1,7 +1,5 @@
 """Benchmark an activity in a subprocess with a time limit. Adapter."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
@@ -64,7 +62,7 @@ async def _read_rate(process: Process, activity: str) -> Rate:
     assert process.stdout is not None
     try:
         answer = _answer_decoder.decode(await process.stdout.readline())
-    except (ValueError, msgspec.DecodeError):  # ValueError: the line is too long
+    except ValueError, msgspec.DecodeError:  # ValueError: the line is too long
         raise RateError(f"the process that measured `{activity}` ended without a result") from None
     if isinstance(answer, str):
         raise RateError(answer)

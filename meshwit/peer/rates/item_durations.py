@@ -4,8 +4,6 @@ Items such as video frames or a folder's files often recur, and the longest shou
 by fingerprint, and durations are relative to the step's median. Nothing is stored if all are similar.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import Final

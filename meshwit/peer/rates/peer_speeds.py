@@ -9,8 +9,6 @@ that ran them. So each is stored with its precision, and corrects the estimate f
 posterior mean of a normal model on logarithms, as in the scheduler), from step to step as in a Kalman filter.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Collection, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Durability settings requested by a job's submitter."""
 
-from __future__ import annotations
-
 import msgspec
 
 from meshwit.model.delivery import DeliveryTerms

@@ -1,9 +1,5 @@
 """Effects that `Leadership` returns for `ReplicationService` to perform. Plain data."""
 
-from __future__ import annotations
-
-from typing import TypeAlias
-
 import msgspec
 
 from meshwit.model.ids import PeerId
@@ -87,7 +83,7 @@ class TermChanged(msgspec.Struct, frozen=True):
     took_over: bool
 
 
-Effect: TypeAlias = (
+type Effect = (
     SendToPeer
     | SendSpec
     | SendRecords

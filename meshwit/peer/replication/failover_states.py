@@ -10,10 +10,8 @@ all standbys have the full log.
 members run different versions.
 """
 
-from __future__ import annotations
-
 import enum
-from typing import Final, TypeAlias
+from typing import Final
 
 
 class FailoverState(enum.Enum):
@@ -71,7 +69,7 @@ class PeerEvent(enum.Enum):
     HOLD_ANNOUNCED = "hold announced"
 
 
-JobEvent: TypeAlias = OwnEvent | PeerEvent
+type JobEvent = OwnEvent | PeerEvent
 
 _BY_OTHERS: Final[dict[JobEvent, FailoverState]] = {
     PeerEvent.ANNOUNCED: FailoverState.FOLLOWING,

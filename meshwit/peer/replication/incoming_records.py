@@ -1,10 +1,8 @@
 """Records and specifications from other peers: checks them, fetches their blobs and stores them, in order. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from meshwit.codec import Buffer, CodecError
 from meshwit.model.ids import PeerId
@@ -14,7 +12,7 @@ from meshwit.peer.replication.store.job_store import StoreError
 from meshwit.peer.replication.store.store_thread import StoreThread
 from meshwit.peer.replication.takeover_handler import CannotLeadError
 
-Fetch: TypeAlias = Callable[[Sequence[tuple[str, int]], Sequence[PeerId]], Coroutine[Any, Any, str]]
+type Fetch = Callable[[Sequence[tuple[str, int]], Sequence[PeerId]], Coroutine[Any, Any, str]]
 """Fetches blobs from peers that have them; returns an error message or an empty string."""
 
 

@@ -1,7 +1,5 @@
 """A bounded table of known jobs by id, with an index of those that have deadlines. Core."""
 
-from __future__ import annotations
-
 from meshwit.peer.replication.failover_states import FailoverState
 from meshwit.peer.replication.settings import KNOWN_MAX, TIMED_MIN
 from meshwit.peer.replication.tracked_job import TrackedJob

@@ -7,8 +7,6 @@ Members are trusted: one can take over a job with a false term, but cannot chang
 are ignored.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 

@@ -4,8 +4,6 @@ A leader waits for the disk only before a task that must not run twice, or that 
 behind. All else that needs durable records is done once they are.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -5,8 +5,6 @@ A record is durable when it is on this disk and at all standbys. Nothing waits f
 enough to resume a job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence, Set
 
 from meshwit.model.ids import PeerId

@@ -4,14 +4,12 @@ A job's records reach a peer in order, whatever their source. Bytes in flight ar
 acknowledge records and free up room.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -41,8 +39,8 @@ UNDER_WAY_BYTES_MAX: Final = 32 * 1024 * 1024
 UNACKNOWLEDGED_S: Final = 30.0
 """Time after which records count as received though their peer has not acknowledged them. It may not need them, and
 asks for those that it lacks."""
-_Key: TypeAlias = tuple[PeerId, str]
-_Messages: TypeAlias = list[tuple[AppendRecords, list[Buffer]]]
+type _Key = tuple[PeerId, str]
+type _Messages = list[tuple[AppendRecords, list[Buffer]]]
 _MANY_RECORDS, _LONG_BYTES = 1024, 1024 * 1024
 """Anything larger takes over 5 ms to encode."""
 

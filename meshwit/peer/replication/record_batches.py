@@ -1,7 +1,5 @@
 """Batches of records in messages between peers: many small records in one, with their buffers beside it. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 import msgspec

@@ -5,8 +5,6 @@ builder notes which record holds the results of which worker's report, so that t
 durable.
 """
 
-from __future__ import annotations
-
 import array
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
@@ -202,7 +200,7 @@ class RecordBuilder:
                 values = effect.values if isinstance(effect.values, EncodedValue) else list(effect.values)
                 header, views, blobs = self._codec.encode_with_blobs(values)
                 buffers = list(views)
-            except (CodecError, OSError):
+            except CodecError, OSError:
                 return  # without a record they are computed again after a takeover
         sizes = [memoryview(each).nbytes for each in buffers]
         content, device = Content(header, sizes, list(blobs)), self.names.get(effect.peer, "")

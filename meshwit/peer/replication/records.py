@@ -6,11 +6,9 @@ records that each lacks, in any order and any number of times (a grow-only set; 
 replicated data types", SSS 2011). Which records count is decided when they are read (`replication.valid_records`).
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -160,7 +158,7 @@ class ChangesRecord(msgspec.Struct, frozen=True, array_like=True, tag=10):
     inputs: list[BlobRef]
 
 
-Body: TypeAlias = (
+type Body = (
     StartRecord
     | AnswerRecord
     | ResultsRecord
@@ -172,7 +170,7 @@ Body: TypeAlias = (
     | EndRecord
     | ChangesRecord
 )
-WithEvents: TypeAlias = AnswerRecord | ResultsRecord | SleepRecord
+WithEvents = AnswerRecord | ResultsRecord | SleepRecord
 
 
 class LogRecord(msgspec.Struct, frozen=True):

@@ -4,8 +4,6 @@ this peer stands by for. Shell.
 All effects are performed in `_perform`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence

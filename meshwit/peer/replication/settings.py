@@ -1,7 +1,5 @@
 """Times and limits of replication. Times are seconds of the caller's clock."""
 
-from __future__ import annotations
-
 from typing import Final
 
 BEAT_S: Final = 0.25

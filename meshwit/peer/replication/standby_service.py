@@ -1,7 +1,5 @@
 """Act as a standby: receive specifications and records from leaders, in order per job. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The interface through which `ReplicationService` hands jobs to the component that leads them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -3,8 +3,6 @@
 `takeover_time` decides when a takeover is due.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Iterable, Sequence

@@ -6,8 +6,6 @@ take over in order, `STAGGER_S` apart, so the first is announced before the seco
 also gets the measured delay of its link, and the time to link again through a relay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Set
 
 from meshwit.model.ids import PeerId

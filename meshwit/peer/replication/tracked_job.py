@@ -1,7 +1,5 @@
 """One job as this peer knows it: its failover state, its term, and where its records are. Core."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Set
 from typing import Final

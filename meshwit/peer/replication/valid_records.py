@@ -16,12 +16,10 @@ Invalid remote records are harmless: a basis applies only to logs of lower epoch
 are clamped to the number of records held.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import pairwise
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import LogId, Term, Versions
@@ -37,7 +35,7 @@ from meshwit.peer.replication.records import (
     StepEndRecord,
 )
 
-RecordRange: TypeAlias = tuple[LogId, int, int]
+type RecordRange = tuple[LogId, int, int]
 """Log, number of the first record, and number after the last one."""
 _NEVER: Final = -1
 

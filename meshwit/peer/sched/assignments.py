@@ -6,8 +6,6 @@ first, that result counts. This takes one byte and one number per item, and one 
 batches in progress are objects.
 """
 
-from __future__ import annotations
-
 import math
 from array import array
 from collections import OrderedDict

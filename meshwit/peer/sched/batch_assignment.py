@@ -4,8 +4,6 @@
 slot count allows (`Forecast.pass_s`), and `stragglers` then moves items that would finish too late.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Sequence
 from typing import Final

@@ -14,8 +14,6 @@ factoring (Hummel, Schmidt, Uma and Wein 1996) weights the shares by speed. In a
   slow peer does not delay a step of similar items. With unknown lengths it may still draw a long one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshwit.peer.sched.assignments import Holder, Reason

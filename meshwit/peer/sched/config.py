@@ -1,7 +1,5 @@
 """The settings of the scheduler, each with the effect of too low and too high values."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -5,8 +5,6 @@ Used only for steps of a few thousand items with large data. Other steps use the
 it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING

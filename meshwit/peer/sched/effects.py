@@ -1,7 +1,5 @@
 """Effects of the scheduler of a Grid step."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

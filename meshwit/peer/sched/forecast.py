@@ -5,8 +5,6 @@ returned. `rate_model` estimates the work, and `peer_costs` measures the rest. T
 job would have without a mesh. So the forecast for any other peer errs on the late side, by as much as it is uncertain.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Iterable

@@ -15,8 +15,6 @@ are not the peer's are counted (`strays`) and otherwise ignored, except that the
 from anybody who was given it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Sequence, Set
 from typing import TYPE_CHECKING, Final, Literal

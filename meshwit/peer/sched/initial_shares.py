@@ -3,8 +3,6 @@
 Items that a peer already holds from a previous leader count towards its share.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Applies reports of peers to the assignments: finished items, late or duplicate results, returned items."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshwit.model.ids import PeerId

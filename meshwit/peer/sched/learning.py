@@ -5,8 +5,6 @@ length is only an upper bound. And a peer that seems too slow to get an item can
 measured of an idle peer expires.
 """
 
-from __future__ import annotations
-
 import math
 import operator
 from collections.abc import Sequence

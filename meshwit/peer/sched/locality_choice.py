@@ -8,8 +8,6 @@ ended, its length is unknown. Then the peer must have waited as long as moving t
 necessary time is lost.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 Only the leader's clock and the workers' durations are used, and nothing is assumed about the kind of link.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ Without estimates the order is that of the items; with estimates the longest com
 million items are one interval at the start, and few intervals at any time, since items are taken from the front.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING

@@ -14,8 +14,6 @@ The remaining time of a running task follows from this lognormal distribution: t
 lasted as long. Beyond the range that lengths explain, a task is expected to last as long again (Lindy's law).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final

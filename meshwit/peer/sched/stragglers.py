@@ -20,8 +20,6 @@ silent peer.
   against its items.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections import Counter

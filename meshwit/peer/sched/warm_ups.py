@@ -5,8 +5,6 @@ so the warm-up has an end. Each further one lasts twice as long, or a peer that 
 for ever.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final, NamedTuple
 

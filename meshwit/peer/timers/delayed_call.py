@@ -1,7 +1,5 @@
 """A delayed call that coalesces all requests made during the delay."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Detect that this process stalled or its device slept, so that other peers' silence is disregarded. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

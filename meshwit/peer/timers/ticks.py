@@ -1,7 +1,5 @@
 """Lets the periodic checks of a peer share their wake-ups, which are most of what an idle peer costs."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from typing import Final

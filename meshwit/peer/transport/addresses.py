@@ -4,14 +4,12 @@ A host is a numeric address or a name. IPv4 written as IPv6 becomes IPv4. A link
 cannot be reached without. Names are not resolved here.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Collection, Iterable, Sequence
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Address: TypeAlias = tuple[str, int]
+type Address = tuple[str, int]
 """Host (numeric or a name) and port."""
 
 PORT_MAX: Final = 65535

@@ -3,8 +3,6 @@
 The system takes longer to supply fresh pages than TLS takes to fill them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import mmap

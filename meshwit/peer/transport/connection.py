@@ -6,8 +6,6 @@ While the input is held, reading stops and TCP slows the sender. The owner (the 
 may change between two frames of one chunk.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

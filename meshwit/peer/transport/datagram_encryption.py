@@ -13,12 +13,10 @@ After a restart of the receiver an old datagram may pass once; `expect`, called 
 prevents that too.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import msgspec
 from cryptography.exceptions import InvalidTag
@@ -88,7 +86,7 @@ class _Window:
             self.bits |= 1 << -ahead
 
 
-_Key: TypeAlias = tuple[bytes, bytes, bytes]
+type _Key = tuple[bytes, bytes, bytes]
 
 
 class Sealer:

@@ -5,8 +5,6 @@ which reach the socket as exceptions. Datagrams that fail to decrypt are rate-li
 dropped without decrypting it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress
@@ -16,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from enum import IntEnum
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from meshwit.model.ids import PeerId
 from meshwit.peer.transport.addresses import Address, from_socket
@@ -34,7 +32,7 @@ class DatagramKind(IntEnum):
     PROBE = 3
 
 
-Handler: TypeAlias = Callable[[PeerId, Address, bytes], None]
+type Handler = Callable[[PeerId, Address, bytes], None]
 
 FORGED_PER_HOST_S: Final = 50.0
 """Undecryptable datagrams allowed per host per second; the burst is four times that. Beyond it, all of the host's
@@ -104,7 +102,7 @@ class Datagrams:
         try:
             _parse_host(address[0])  # the socket would resolve a name, and block the loop
             transport.sendto(sealed, socket_address(address)[1])
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             self.rejected["unsendable"] += 1
             return False
         self._traffic.sent(len(sealed))

@@ -5,8 +5,6 @@ both are running, for example from a copied home folder. The newcomer is notifie
 notified by a goodbye, and its place is reserved until it redials.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple

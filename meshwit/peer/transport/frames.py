@@ -7,14 +7,12 @@ The reader of a large frame can name a target instead, into which TLS decrypts t
 Unknown channels have the common limit and are passed on like others: a newer peer may have more channels.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Mapping
 from enum import IntEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
-Payload: TypeAlias = bytes | bytearray | memoryview
+type Payload = bytes | bytearray | memoryview
 
 
 class Channel(IntEnum):
@@ -82,7 +80,7 @@ class FrameTarget(NamedTuple):
     filled: Callable[[int], None]
 
 
-FindTarget: TypeAlias = Callable[[int, memoryview, int], FrameTarget | None]
+type FindTarget = Callable[[int, memoryview, int], FrameTarget | None]
 """Takes the channel, the beginning of the payload and the bytes still to come; None leaves the frame alone."""
 
 

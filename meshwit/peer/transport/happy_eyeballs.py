@@ -9,8 +9,6 @@ failures only after all attempts have ended. Here a refusal at the last address 
 how a killed peer is detected at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

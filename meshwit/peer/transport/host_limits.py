@@ -1,7 +1,5 @@
 """Limits for each remote host: token buckets, and a gate for unproven connections. Core."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections import Counter, OrderedDict
 from collections.abc import Sequence

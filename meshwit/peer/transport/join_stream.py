@@ -1,7 +1,5 @@
 """The connection between a device that wants to join and a member, as either of them sees it. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -15,14 +15,12 @@ that sends `Over` has both connections. The other side already has the one that 
 the last message of its handshake.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final, Literal, Protocol, TypeAlias, assert_never
+from typing import Final, Literal, Protocol, assert_never
 
 from meshwit.model.ids import PeerId
 from meshwit.peer.transport.addresses import Address
@@ -43,10 +41,10 @@ from meshwit.peer.transport.session_messages import (
 from meshwit.peer.transport.sockets import DELAYED_S
 from meshwit.peer.transport.traffic import Traffic
 
-LinkRoute: TypeAlias = Literal["local", "direct", "relayed"]
-Handler: TypeAlias = Callable[["Link", bytes], None]
-FrameHandler: TypeAlias = Callable[["Link", memoryview], None]
-TargetFinder: TypeAlias = Callable[["Link", memoryview, int], FrameTarget | None]
+type LinkRoute = Literal["local", "direct", "relayed"]
+type Handler = Callable[["Link", bytes], None]
+type FrameHandler = Callable[["Link", memoryview], None]
+type TargetFinder = Callable[["Link", memoryview, int], FrameTarget | None]
 _LOG: Final = logging.getLogger(__name__)
 ANSWER_S: Final = 2.0
 """Response timeout for a running peer. Lower: a busy link looks like a restart. Higher: a device reconnects more

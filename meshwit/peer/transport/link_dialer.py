@@ -5,14 +5,12 @@ gives way to the first, and both give way to an existing link. So two connection
 dialled one, or if an upgrade replaces a connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from meshwit.model.ids import PeerId, peer_id, short_id
 from meshwit.peer.transport.addresses import Address, format_address, is_private
@@ -27,7 +25,6 @@ from meshwit.peer.transport.link_errors import DOUBLED, LinkError
 from meshwit.peer.transport.settings import LinkSettings
 from meshwit.peer.transport.tls_transport import LinkTransport
 
-T = TypeVar("T")
 _TRIES: Final = 4
 """Attempts at one address that closes during the handshake: a peer rejects a burst of connections for a moment only."""
 _TRY_PAUSE_S: Final = 0.1
@@ -220,7 +217,7 @@ class LinkDialer:
         handshake = self._handshakes.client(*self._transport.server(connection), "join")
         HandshakeRunner(connection, handshake, self._settings.handshake_s, proved, lambda error: _reject(result, error))
 
-    async def _attempts(
+    async def _attempts[T](
         self,
         addresses: Sequence[Address],
         likely: Address | None,
@@ -253,7 +250,7 @@ class LinkDialer:
             failures.append(LinkError("timeout", f"there was no link within {settings.connect_s:g} s"))
         raise pick_failure(failures)
 
-    async def _open(
+    async def _open[T](
         self, dialled: Any, address: Address, result: asyncio.Future[T], begin: Callable[[Connection], None]
     ) -> T:
         """Opens a connection to the dialled peer; `begin` then starts the work that sets `result`."""
@@ -285,7 +282,7 @@ def _is_other_host(connection: Connection) -> bool:
     return bool(connection.local) and host != connection.local and is_private(host) and not connection.is_arranged
 
 
-def _resolve(future: asyncio.Future[T], result: T) -> None:
+def _resolve[T](future: asyncio.Future[T], result: T) -> None:
     if not future.done():
         future.set_result(result)
 
@@ -296,7 +293,7 @@ def _reject(future: asyncio.Future[Any], error: LinkError) -> None:
         future.exception()  # nobody may be waiting any more, which is no reason for a traceback
 
 
-def _copy(source: asyncio.Future[T], target: asyncio.Future[T]) -> None:
+def _copy[T](source: asyncio.Future[T], target: asyncio.Future[T]) -> None:
     if source.cancelled():
         _reject(target, LinkError("unreachable", "the dial was cancelled"))
         return

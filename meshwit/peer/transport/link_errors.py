@@ -1,12 +1,10 @@
 """Reasons why links fail to come up, and why they end."""
 
-from __future__ import annotations
-
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import msgspec
 
-ErrorKind: TypeAlias = Literal[
+type ErrorKind = Literal[
     "refused", "timeout", "unreachable", "wrong_mesh", "expelled", "version", "identity", "protocol"
 ]
 """`refused`: the host answers, but no peer listens there. `timeout`: no answer in time. `unreachable`: no route,
@@ -14,7 +12,7 @@ unknown host name, or the connection broke during the handshake. `wrong_mesh`: a
 of the two was expelled. `version`: no common protocol version. `identity`: another peer than expected, or no valid
 certificate. `protocol`: the other side breaks the rules, or speaks another protocol."""
 
-EndKind: TypeAlias = Literal["goodbye", "closed", "refused", "timeout", "duplicate", "protocol"]
+type EndKind = Literal["goodbye", "closed", "refused", "timeout", "duplicate", "protocol"]
 """`goodbye`: announced by the peer. `closed`: without notice, as when a process is killed. `protocol`: one side broke
 the rules. `timeout`: the peer accepted no data for too long. `duplicate`: a second link to the same peer, never
 reported as down."""

@@ -5,8 +5,6 @@ is reported by `link_down` exactly once, as soon as its connection closes. All c
 not block; exceptions in them are logged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -15,7 +13,7 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from ipaddress import IPv4Network, IPv6Network
 from types import MappingProxyType
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from meshwit.cancel_shield import wait_shielded
 from meshwit.model.ids import PeerId
@@ -53,7 +51,6 @@ __all__ = [
     "Traffic",
 ]
 
-T = TypeVar("T")
 
 _LOG: Final = logging.getLogger(__name__)
 _GONE_MAX: Final = 4096
@@ -250,7 +247,7 @@ class Links:
             raise LinkError("unreachable", "it accepts no connections from this network")
         return direct.result()
 
-    def _attempt(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def _attempt[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         def finished(task: asyncio.Task[T]) -> None:
             del self._attempts[task]
             if not task.cancelled() and not isinstance(task.exception(), LinkError | None):

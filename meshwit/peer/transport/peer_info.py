@@ -1,7 +1,5 @@
 """A peer's description of itself, which peers exchange in the handshake and check when it arrives. Core."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -4,8 +4,6 @@ A connection to a relay begins with `TICKET_MARK` and a single-use ticket, which
 ends have arrived, the relay answers with the mark and then copies bytes. TLS runs between the ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

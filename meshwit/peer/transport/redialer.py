@@ -1,7 +1,5 @@
 """Keeps a link to one peer: dials again whenever there is none. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

@@ -4,9 +4,7 @@
 on the connection that stays, if the sender has already sent on the other: that one must be read to its `Over` first.
 """
 
-from __future__ import annotations
-
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -37,7 +35,7 @@ class Pong(msgspec.Struct, frozen=True, tag="pong", tag_field="type"):
     number: int = 0
 
 
-SessionMessage: TypeAlias = Goodbye | Over | Switched | LinkPing | Pong
+type SessionMessage = Goodbye | Over | Switched | LinkPing | Pong
 _DECODER: Final = msgspec.msgpack.Decoder(SessionMessage)
 _TAGGED: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw])
 _TAGS: Final = {"goodbye", "over", "switched", "ping", "pong"}
@@ -53,10 +51,10 @@ def decode_session(payload: bytes) -> SessionMessage | str | None:
     try:
         message: SessionMessage = _DECODER.decode(payload)
         return message
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         pass
     try:
         tag = msgspec.msgpack.decode(_TAGGED.decode(payload)["type"])
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, KeyError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError, KeyError:
         return "a malformed session message"
     return "a session message with a wrong field" if not isinstance(tag, str) or tag in _TAGS else None

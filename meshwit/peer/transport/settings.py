@@ -1,7 +1,5 @@
 """Limits and timeouts of the transport."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

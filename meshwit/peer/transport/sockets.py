@@ -1,18 +1,16 @@
 """Sockets for IPv4 and IPv6 on one port, and addresses in the form that sockets take. Adapter."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import ipaddress
 import socket
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit.peer.transport.addresses import Address
 from meshwit.system import SYSTEM
 
-SocketAddress: TypeAlias = tuple[str, int] | tuple[str, int, int, int]
+type SocketAddress = tuple[str, int] | tuple[str, int, int, int]
 PORT_TAKEN: Final = {errno.EADDRINUSE, errno.EACCES}
 """Errors for a port held by another socket; Windows reports some as EACCES."""
 UNCONFIRMED_S: Final = 4

@@ -8,8 +8,6 @@ Python's `ssl` has no callback to verify a certificate, so it could not apply th
 that stay although their issuer was expelled, no verdict that depends on a wrong clock.
 """
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import ssl

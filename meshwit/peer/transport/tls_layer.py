@@ -5,8 +5,6 @@ often. Here a turn moves megabytes, of which OpenSSL gets a slice at a time, so 
 core. Handshake and records are those of `ssl`: the other end may use any implementation of TLS.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -3,8 +3,6 @@
 A connection counts from TCP on, before TLS: one above the limits is closed at once and costs next to nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

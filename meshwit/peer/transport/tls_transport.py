@@ -3,12 +3,10 @@
 Links use nothing but `LinkTransport`; simulations have another implementation.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from meshwit.peer.transport.addresses import Address, format_address
 from meshwit.peer.transport.connection import Connection
@@ -26,7 +24,7 @@ from meshwit.peer.transport.tls import (
 from meshwit.peer.transport.tls_layer import start_tls
 from meshwit.peer.transport.tls_listener import TlsListener
 
-Accepting: TypeAlias = Callable[[Callable[[], None]], Connection]
+type Accepting = Callable[[Callable[[], None]], Connection]
 """Makes the connection for a client; its argument must be called when the client has proved itself or disconnected."""
 
 

@@ -1,7 +1,5 @@
 """Counters of bytes and messages."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 

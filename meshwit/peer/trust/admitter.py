@@ -10,8 +10,6 @@ admission, since the mesh may change in the ten minutes a user may take. Wrong c
 shared by all connections. Pure; `now` is seconds since 1970. Messages after `Admit` or `JoinRefused` are ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from enum import Enum, auto
 from typing import Final

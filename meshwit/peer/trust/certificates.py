@@ -5,8 +5,6 @@ key was admitted by a member, which was itself admitted by a member, and so on b
 is seconds since 1970.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from enum import IntEnum
 from typing import Final

@@ -4,8 +4,6 @@ There are 2048 words of 4 to 7 letters; any two differ in at least two letters, 
 22 bits. That is enough only where each guess must be made against a live device that counts them.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Errors in local keys and memberships that the owner can fix."""
 
-from __future__ import annotations
-
 
 class TrustError(Exception):
     """A key, a membership or one of their files is unusable.

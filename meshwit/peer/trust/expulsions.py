@@ -15,8 +15,6 @@ An expulsion lapses when its signer is expelled. The new record therefore inheri
 member back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from functools import lru_cache
 from types import MappingProxyType
@@ -94,7 +92,7 @@ def read_expulsion(record: Record) -> Expulsion:
     """The content of an expulsion record. Raises ValueError if it has another form; its signer is not checked."""
     try:
         expulsion = _decoder.decode(record.payload)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         raise ValueError("this is not an expulsion") from None
     for verdict in (expulsion.verdict, *expulsion.taken_over):
         if not is_id(verdict.target) or name_error(verdict.name) or len(verdict.kept) % ID_BYTES:

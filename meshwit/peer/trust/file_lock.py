@@ -4,8 +4,6 @@ The package `filelock` does not fit. On Windows it locks another byte than `SYST
 a running peer of an earlier release.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

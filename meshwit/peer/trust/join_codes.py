@@ -5,8 +5,6 @@ over any number of connections, lock all codes for a minute. That allows about t
 in a code's lifetime. Pure; `now` is monotonic seconds.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

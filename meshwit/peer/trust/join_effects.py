@@ -1,7 +1,5 @@
 """Effects of the join state machines, for the shell that owns the connection and prompts the user."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 import msgspec

@@ -8,8 +8,6 @@
 Either side may end it with JoinRefusal. A joiner that waits for approval may send a CodeAsk instead.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec
@@ -150,7 +148,7 @@ def decode(raw: bytes) -> Message:
         raise ValueError(f"a message of {len(raw)} bytes is longer than joining needs")
     try:
         return _messages.decode(raw)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         raise ValueError("a message that does not belong to joining") from None
 
 
@@ -158,7 +156,7 @@ def decode_body(raw: bytes) -> WelcomeBody:
     """Decodes the body of a welcome. Raises ValueError if it is malformed; certificates are not checked here."""
     try:
         return _bodies.decode(raw)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         raise ValueError("a welcome that cannot be read") from None
 
 

@@ -3,8 +3,6 @@
 All depend on the two keys authenticated by TLS, so a man in the middle causes mismatched words and proofs.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from typing import Final, Protocol

@@ -6,15 +6,13 @@ it like a password. The format is `meshwit1`, then base32 of MessagePack and fou
 seconds since 1970.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib
 import hmac
 import re
 from collections.abc import Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -47,7 +45,6 @@ _NAME_OF_OWN: Final = "invite-own"
 """Certificate name of a token for the issuer's same-owner devices. Older releases accept it too."""
 
 Address = tuple[str, int]
-T = TypeVar("T")
 
 
 class Token(msgspec.Struct, frozen=True):
@@ -178,20 +175,20 @@ def encode_letters(content: msgspec.Struct) -> str:
     return base64.b32encode(raw + _check(raw)).decode().lower().rstrip("=")
 
 
-def decode_letters(letters: str, decoder: msgspec.msgpack.Decoder[T]) -> T:
+def decode_letters[T](letters: str, decoder: msgspec.msgpack.Decoder[T]) -> T:
     """Decode the part after the prefix. Raises ValueError."""
     if len(letters) > TOKEN_LENGTH_MAX:
         raise ValueError("this is not an invite: it is too long")
     try:
         raw = base64.b32decode(letters.upper() + "=" * (-len(letters) % 8))
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise ValueError("the invite is damaged, or part of it is missing: copy it again") from None
     body, check = raw[:-_CHECK_BYTES], raw[-_CHECK_BYTES:]
     if not hmac.compare_digest(_check(body), check):
         raise ValueError("the invite is damaged, or part of it is missing: copy it again")
     try:
         return decoder.decode(body)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         raise ValueError("the invite was made by a newer meshwit: update meshwit on this device") from None
 
 

@@ -11,8 +11,6 @@ the approving member, since one user operates both devices. Otherwise `confirm=T
 accepting the membership. Pure; `now` is seconds since 1970. Messages after `Joined` or `JoinRefused` are ignored.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Final
 

@@ -4,8 +4,6 @@
 depends on those two keys. The ways are code, approval, token and open mesh; `join_messages` has the messages.
 """
 
-from __future__ import annotations
-
 from meshwit.peer.trust.admitter import APPROVAL_S, STEP_S, Admitter, AdmitterState, Handout
 from meshwit.peer.trust.join_effects import (
     Admit,

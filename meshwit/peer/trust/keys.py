@@ -1,7 +1,5 @@
 """The key of a device: an Ed25519 pair, made once and stored in one file, which TLS uses too."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from functools import lru_cache
@@ -66,7 +64,7 @@ class DeviceKey:
             return None
         try:
             private = load_pem_private_key(content, password=None)
-        except (ValueError, TypeError, UnsupportedAlgorithm):
+        except ValueError, TypeError, UnsupportedAlgorithm:
             private = None
         if not isinstance(private, Ed25519PrivateKey):
             raise TrustError(
@@ -109,7 +107,7 @@ def _verify(public_key: bytes, message: bytes, signature: bytes) -> bool:
         return False
     try:
         Ed25519PublicKey.from_public_bytes(public_key).verify(signature, message)
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return True
 

@@ -4,8 +4,6 @@ Data and pure functions; each returns a new membership. `now` is seconds since 1
 read and write the mesh's datagrams. So every expulsion makes a new one, and secrets travel over TLS links only.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from hashlib import sha256
@@ -239,7 +237,7 @@ def merge_secrets(membership: Membership, raw: bytes, now: float) -> Membership:
     """
     try:
         received = _secrets_decoder.decode(raw)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         raise ValueError("these are not valid mesh secrets") from None
     if len(received) > SECRETS_MAX or any(secret_error(each) for each in received):
         raise ValueError("these are not valid mesh secrets")

@@ -9,8 +9,6 @@ All signatures include the mesh, so identities do not carry over between meshes.
 claims.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 
@@ -143,7 +141,7 @@ def decode_claim(payload: bytes) -> PersonClaim | None:
     """Decode a claim, truncating its lists; None if malformed. Signatures are not checked."""
     try:
         claim = _decoder.decode(payload)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return None
     offers = {each: offer for each, offer in list(claim.offers.items())[:OFFERS_MAX] if is_id(each)}
     left = {each: at for each, at in list(claim.left.items())[:LEFT_MAX] if is_id(each) and at < _TIME_MAX}

@@ -3,8 +3,6 @@
 A user's peers on one device share an owner: whoever can read their keys can sign for them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -29,7 +27,7 @@ def load_ownership(folder: Path, mesh: MeshId) -> PersonMemory:
     content = read_private(folder / PERSONS_FILE) or b""
     try:
         memory = _decoder.decode(content.removeprefix(_MAGIC)) if content.startswith(_MAGIC) else None
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         memory = None
     return memory if memory is not None and memory.mesh == mesh else PersonMemory(mesh)
 

@@ -10,8 +10,6 @@ A member that lies or has a wrong clock can backdate an expulsion. That can spli
 one. Pure; `now` is seconds since 1970.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

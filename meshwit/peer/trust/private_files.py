@@ -1,7 +1,5 @@
 """The private files of a profile, such as keys: stored durably, and with errors that their owner can act on."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path

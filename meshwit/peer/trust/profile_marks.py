@@ -1,8 +1,6 @@
 """Empty marker files for a profile with a problem that jobs report. Commands check them without importing
 cryptography."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

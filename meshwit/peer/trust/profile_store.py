@@ -7,8 +7,6 @@
 A damaged file is an error with its remedy: no peer becomes a new device without its owner's knowledge.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import hmac
@@ -323,7 +321,7 @@ def read_membership(folder: Path) -> Membership | None:
     if content.startswith(_MAGIC) and hmac.compare_digest(hashlib.sha256(payload).digest(), digest):
         try:
             membership = _decoder.decode(payload)
-        except (msgspec.MsgspecError, UnicodeDecodeError):
+        except msgspec.MsgspecError, UnicodeDecodeError:
             membership = None
     if membership is None or not membership.chain or not membership.secrets:
         raise TrustError(

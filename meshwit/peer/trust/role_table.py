@@ -11,8 +11,6 @@ demote each other leave the senior one, and no sequence of changes removes the l
 device can counter its demotion by pretending not to know it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Annotated, Final, NamedTuple
 
@@ -102,7 +100,7 @@ class RoleTable:
             try:
                 change = msgspec.msgpack.decode(record.payload, type=RoleChange)
                 author = decode_chain(change.chain)
-            except (ValueError, msgspec.MsgspecError, RecursionError):
+            except ValueError, msgspec.MsgspecError, RecursionError:
                 continue
             is_permanent = record.topic == content_topic(KIND, record.payload) and not record.expires_at
             if is_permanent and not chain_error(author, self._mesh, record.key, 0, {}, verify=self._verify):

@@ -1,7 +1,5 @@
 """Memberships for peers that an owner starts on a cluster. Unlike a token, each is for one key, and it expires."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

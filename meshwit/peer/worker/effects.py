@@ -1,9 +1,6 @@
 """Effects that a worker's `TaskHost` returns for its shell to perform. Plain data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TypeAlias
 
 import msgspec
 
@@ -86,6 +83,4 @@ class EndPoolStep(msgspec.Struct, frozen=True):
     replace: bool = False
 
 
-Effect: TypeAlias = (
-    SendToLeader | PreparePoolStep | SubmitBatch | FetchBlobs | RecallFromPool | ForgetItems | EndPoolStep
-)
+type Effect = SendToLeader | PreparePoolStep | SubmitBatch | FetchBlobs | RecallFromPool | ForgetItems | EndPoolStep

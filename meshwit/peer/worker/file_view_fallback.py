@@ -5,8 +5,6 @@ A step whose call has changed the software, or whose processes do not start, fir
 without templates.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ The worker reports its unfinished batches and retained results. The leader's `Op
 receives the results they produced meanwhile.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 

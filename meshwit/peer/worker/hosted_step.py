@@ -1,10 +1,8 @@
 """A step at the worker: the batches that wait, and those that run. Core."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -17,7 +15,7 @@ TASKS_UNLIMITED: Final = 1_000_000
 JOB_CHARS_MAX: Final = 256
 PATH_LENGTH_MAX: Final = 1024
 """Steps with longer names do not outlive their leader: names are remembered for long, so they must be short."""
-StepKey: TypeAlias = tuple[str, tuple[int, ...]]
+type StepKey = tuple[str, tuple[int, ...]]
 """A step under all its leaders: the id of its job, and its path there."""
 
 

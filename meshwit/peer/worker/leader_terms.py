@@ -3,8 +3,6 @@
 If two peers claim to lead a job, the higher term wins.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Final
 

@@ -5,8 +5,6 @@ batches. This handover is kept until the new leader opens the step or stops lead
 receive everything the batch produced meanwhile.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ A task's result still contains all its output, for failure reports and leaders o
 much was sent early.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

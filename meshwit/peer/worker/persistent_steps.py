@@ -4,8 +4,6 @@ Those processes may need further files, for which this device asks in the name o
 side is `leader.persistent_callers`.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from meshwit.model.ids import PeerId

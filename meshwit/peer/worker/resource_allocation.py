@@ -4,8 +4,6 @@ The tasks of a batch run one after another, so a running batch holds the resourc
 the running batches, so nothing can leak.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 

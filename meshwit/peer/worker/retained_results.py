@@ -6,11 +6,9 @@ failures are not retained: a failed item is unfinished, and the other values sha
 retained results leave no state, so the limit covers everything here.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit.codec import Buffer
 from meshwit.model.ids import PeerId
@@ -23,7 +21,7 @@ BYTES_MAX: Final = 256 * 1024 * 1024
 _OVERHEAD_BYTES: Final = 1024
 """Estimate for the objects around a result."""
 _NUMBER_BYTES: Final = 32
-Mark: TypeAlias = tuple[int, int]
+type Mark = tuple[int, int]
 """The opening of a step that a result was sent for, and its number there; later openings are higher."""
 
 

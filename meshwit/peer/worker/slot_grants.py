@@ -8,8 +8,6 @@ A step's leader knows its **grant**, and sends batches for that many slots. Whil
 of its grant unused is **satisfied**: it keeps the grant, so that more work can arrive, but others use those slots.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable

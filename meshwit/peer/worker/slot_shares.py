@@ -5,13 +5,11 @@ share. The remaining slots go to those with the largest **lag**: the slot-second
 get. So shares are right over time even with fewer slots than people, and no devices need to agree.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, deque
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -19,8 +17,6 @@ from meshwit.model.ids import rendezvous_key
 
 FORGET_AFTER_S: Final = 60.0
 """A person who has claimed nothing for this long is a newcomer again. If shorter, pausing would erase a debt."""
-
-K = TypeVar("K", bound=Hashable)
 
 
 class SlotClaim(msgspec.Struct, frozen=True):
@@ -53,7 +49,7 @@ def fair_shares(slots: float, demands: Mapping[str, float], weights: Mapping[str
     return shares
 
 
-def share_slots(
+def share_slots[K: Hashable](
     slots: int,
     claims: Mapping[K, SlotClaim],
     turn: int,

@@ -5,8 +5,6 @@ controllers provide them. Activities that touch the files of a device run for it
 were sent with the task.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
@@ -326,7 +324,7 @@ def _outline(header: Buffer) -> object:
         if len(task) > OUTLINE_BYTES_MAX:
             raise StepRefusedError(f"accepts tasks of at most {OUTLINE_BYTES_MAX:,} bytes")
         return msgspec.msgpack.decode(task)
-    except (msgspec.MsgspecError, ValueError, TypeError, RecursionError):
+    except msgspec.MsgspecError, ValueError, TypeError, RecursionError:
         raise StepRefusedError("what was sent is not a step") from None
 
 

@@ -5,8 +5,6 @@ Calls start in the peer's environment, or in the one that their caller last need
 leader repeats the call. Each module gets one such chance. A build continues after its step, for the next one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Set
 from dataclasses import dataclass, field

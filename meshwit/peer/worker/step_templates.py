@@ -1,7 +1,5 @@
 """Connects the steps of Python callers with the templates of this device. Shell."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 

@@ -13,8 +13,6 @@ No leader is trusted: a message about a step that is not that leader's does noth
 misbehaviour by the shell, and the numbers of steps and of waiting batches are limited.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections import deque

@@ -1,7 +1,5 @@
 """Count the slot time that each job uses on this device, including tasks that fail or are killed. Core."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import NamedTuple
 

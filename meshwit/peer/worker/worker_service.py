@@ -1,7 +1,5 @@
 """Worker service: runs the batches that its `TaskHost` chooses, with worker processes and blobs. Shell."""
 
-from __future__ import annotations
-
 import array
 import asyncio
 import contextlib

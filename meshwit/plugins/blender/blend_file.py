@@ -1,8 +1,6 @@
 """Read `.blend` files without Blender: the version that saved them (newer ones can open them) and the strings they
 contain."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import re

@@ -1,7 +1,5 @@
 """Finds the OpenColorIO configuration that Blender uses for a scene, and applies it on the device that renders."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The Render controller: renders `.blend` files with Blender, using WitEngine's names."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path

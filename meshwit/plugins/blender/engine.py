@@ -4,8 +4,6 @@ On one core, a frame of the demo scene at 16 samples takes about 0.6 s at 160 x 
 fixed cost of a frame is about 0.02 s.
 """
 
-from __future__ import annotations
-
 import tempfile
 from enum import Enum
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Sorts rendered frames, and assembles them from tiles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 

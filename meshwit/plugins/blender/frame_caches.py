@@ -3,8 +3,6 @@
 The scene has an empty placeholder for each cache file, since Blender lists them only once.
 """
 
-from __future__ import annotations
-
 import tempfile
 import zipfile
 from bisect import bisect_left, bisect_right

@@ -1,7 +1,5 @@
 """Bundle a frame's files into one: the image itself, or an archive if there are several."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 import zipfile

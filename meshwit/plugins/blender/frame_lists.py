@@ -1,7 +1,5 @@
 """The frames of a render, as the dashboard lists them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

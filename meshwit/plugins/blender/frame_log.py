@@ -1,7 +1,5 @@
 """Shortens what Blender prints for one frame, so that a job can keep it for every frame."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

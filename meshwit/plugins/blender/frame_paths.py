@@ -1,7 +1,5 @@
 """Resolve the output paths of rendered frames, and recognize existing frames on a re-render."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

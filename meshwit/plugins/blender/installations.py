@@ -4,8 +4,6 @@ Each worker process keeps one running with factory settings. A scene's scripts a
 allows it.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import datetime

@@ -3,8 +3,6 @@
 The settings file is sent with a scene. An archive keeps the tree of folders, so Blender finds it on every device.
 """
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The script of every render job, whether a command or a browser submits it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _JOB: Final = """

@@ -1,10 +1,8 @@
 """What a render is asked to do, and what its job records so that any device can name its files."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -18,7 +16,7 @@ CUTS: Final = ("tiles", "samples")
 PARTS_EACH: Final = 4
 """Frame parts per device. With fewer, the slowest device dominates; with more, each opens the scene more often."""
 
-TypedBlobRef: TypeAlias = tuple[str, int, str]
+type TypedBlobRef = tuple[str, int, str]
 """Hash, size and media type."""
 
 

@@ -5,8 +5,6 @@ of sequences and caches that Blender cannot pack. The scene's absolute paths are
 reproducible, so each is sent to a device only once.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Script types for rendering scenes with their own settings."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

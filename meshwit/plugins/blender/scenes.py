@@ -1,8 +1,6 @@
 """The Scenes controller: sends `.blend` files, even from devices without Blender, and renders them with their own
 settings."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ Large files are separate blobs, so each is sent to a device once, however the re
 sent per frame; see `frame_caches`. The rest is one archive that references them.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Mapping, Sequence

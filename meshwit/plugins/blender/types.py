@@ -4,8 +4,6 @@
 the peer that opens the file finds the size in pixels. A `RenderResult` knows the place of its pixels.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Any
 

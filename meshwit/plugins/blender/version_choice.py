@@ -3,8 +3,6 @@
 All frames normally use one version, since versions may render differently and make a video flicker.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The Chart controller: line, scatter, bar, histogram and heat-map charts as images."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Draw series with matplotlib. Labels are plain text, and the device's matplotlib settings are ignored."""
 
-from __future__ import annotations
-
 import datetime
 import io
 import math

@@ -1,7 +1,5 @@
 """Extract the series of a chart from script values. All functions raise ValueError for data that cannot be drawn."""
 
-from __future__ import annotations
-
 import math
 from decimal import Decimal
 from typing import Any, Final, NamedTuple

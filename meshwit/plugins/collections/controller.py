@@ -3,8 +3,6 @@
 Most activities have two forms: one for the items themselves, and one with `=>` for a value computed from each.
 """
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import math

@@ -4,8 +4,6 @@ Each table file has its own column types, so one cell can be a number in one fil
 are never equal in the language, and the operations that compare keys warn about them.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterator, Sequence

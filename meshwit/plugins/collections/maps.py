@@ -1,7 +1,5 @@
 """The Map and Json controllers: named values, built in scripts or parsed from strings."""
 
-from __future__ import annotations
-
 import decimal
 import json
 from collections.abc import Sequence

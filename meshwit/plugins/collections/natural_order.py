@@ -1,7 +1,5 @@
 """Natural sort order: numbers in strings compare by value, so `s2` comes before `s10`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from decimal import Decimal

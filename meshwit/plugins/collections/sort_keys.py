@@ -1,7 +1,5 @@
 """Sort keys and equality keys for collection items."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence

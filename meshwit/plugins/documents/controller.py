@@ -1,7 +1,5 @@
 """The Document controller: extracts text, and keeps a full-text index."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from meshwit.lang.hints.controller_hints import Hints

@@ -1,7 +1,5 @@
 """Recognise a document by its content and extract its text. Links and scripts are never followed or run."""
 
-from __future__ import annotations
-
 import codecs
 import re
 import zipfile
@@ -126,7 +124,7 @@ def _word_text(file: Path, what: str) -> str:
             for part in parts:
                 with archive.open(part) as stream:
                     texts.append("".join(_word_pieces(etree.fromstring(stream.read(part.file_size), parser))).strip())
-    except (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, etree.XMLSyntaxError):
+    except zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, etree.XMLSyntaxError:
         raise ValueError(f"{what} is a damaged or incomplete Word or zip file") from None
     if not any(texts) and any(each.filename.startswith("word/media/") for each in members):
         warn("content-skipped", "the document has images but no text; scans need OCR", what)

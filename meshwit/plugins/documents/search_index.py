@@ -1,7 +1,5 @@
 """A full-text index in a SQLite file, using FTS5."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager

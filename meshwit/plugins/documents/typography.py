@@ -1,7 +1,5 @@
 """Undoes typesetting that hides words from a search: ligatures, and invisible marks inside words."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from typing import Final

@@ -3,8 +3,6 @@
 A resumed job may repeat its last calls, so finding their work already done is not an error.
 """
 
-from __future__ import annotations
-
 import errno
 import filecmp
 import os

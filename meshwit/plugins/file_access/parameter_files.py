@@ -1,7 +1,5 @@
 """Find the files that a typed parameter names, for the command line and the dashboard alike."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import NamedTuple
@@ -44,7 +42,7 @@ class UploadedFiles(NamedTuple):
             return False
         try:
             return _context_in(self.folder).resolve(text).exists()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
 
     def find(self, text: str) -> list[Path]:

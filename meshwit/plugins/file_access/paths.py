@@ -1,14 +1,12 @@
 """File access for scripts: confined to the folders that the owner allows, with atomic writes."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
 import unicodedata
 from collections.abc import Callable
 from pathlib import Path
-from typing import BinaryIO, TypeAlias
+from typing import BinaryIO
 
 from meshwit.blob import Blob
 from meshwit.files.access_log import FileAccess
@@ -20,7 +18,7 @@ from meshwit.files.received_files import sent_content
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context, copy_sent_file, find_job_files
 
-Spare: TypeAlias = Callable[[Path, Replaced], bool]
+type Spare = Callable[[Path, Replaced], bool]
 """Handles a file that is about to be overwritten; True if it has reported what happens to it."""
 
 
@@ -122,7 +120,7 @@ def make_folder(context: Context, path: str, file: Path) -> None:
     """Creates the folder of a file that a script names. Raises OSError."""
     try:
         find_job_files(context).make_folder(file.parent)
-    except (FileExistsError, NotADirectoryError):
+    except FileExistsError, NotADirectoryError:
         raise OSError(f'"{path}" leads through a file, not a folder') from None
 
 

@@ -1,7 +1,5 @@
 """Find files matching a pattern such as `photos/**/*.jpg`, and warn about skipped ones."""
 
-from __future__ import annotations
-
 import fnmatch
 import os
 import re

@@ -1,10 +1,8 @@
 """Anchor positions in an image: corners, edges and centre."""
 
-from __future__ import annotations
+from typing import Final
 
-from typing import Final, TypeAlias
-
-_Pair: TypeAlias = tuple[int, int]
+type _Pair = tuple[int, int]
 _CORNERS: Final = {
     "TopLeft": (0, 0),
     "TopRight": (2, 0),

@@ -4,8 +4,6 @@ Pillow still does the decoding. Given another directory of tags, it sees the sam
 converted pixels are then appended to a copy of the file, which thus keeps its orientation and metadata.
 """
 
-from __future__ import annotations
-
 import io
 import struct
 from collections.abc import Mapping, Sequence

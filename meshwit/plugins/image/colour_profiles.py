@@ -1,7 +1,5 @@
 """Determine a photo's colour profile and convert to sRGB."""
 
-from __future__ import annotations
-
 import io
 import struct
 from functools import cache
@@ -63,7 +61,7 @@ def to_srgb(image: Image.Image, profile: bytes | None) -> Image.Image:
         if source.profile.xcolor_space.strip() != {"CMYK": "CMYK", "L": "GRAY"}.get(image.mode, "RGB"):
             return image
         found = ImageCms.profileToProfile(image, source, ImageCms.createProfile("sRGB"), outputMode=mode)
-    except (ImageCms.PyCMSError, OSError):
+    except ImageCms.PyCMSError, OSError:
         return image  # the image is usable even with a damaged profile
     return image if found is None else found.convert("L") if image.mode == "L" else found
 

@@ -1,7 +1,5 @@
 """Build images from numbers or from other images."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -44,7 +42,7 @@ def _rows(values: Any) -> Any:
         raise ValueError("an image of numbers needs rows of equal length: `[[0, 1], [1, 0]]` or a Matrix")
     try:
         numbers = np.asarray([np.ravel(row) for row in values], dtype=np.float64)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         wrong = next((each for row in values for each in row if not isinstance(each, int | float)), None)
         raise ValueError(f"an image of numbers has no pixel for {describe(wrong)}") from None
     if np.isnan(numbers).all():

@@ -1,7 +1,5 @@
 """Contact sheets, and text on images."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from itertools import islice

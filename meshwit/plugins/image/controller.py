@@ -1,7 +1,5 @@
 """The Image controller: activities for single images and contact sheets."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Annotated, Any

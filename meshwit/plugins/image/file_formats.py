@@ -7,8 +7,6 @@ give the same bytes. Of an animation only the first image is read.
 Only formats that a library decodes by itself are read: EPS would start Ghostscript on untrusted bytes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import io
@@ -20,7 +18,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.lazy import lazy_module
@@ -58,7 +56,7 @@ else:
     Image = lazy_module("PIL.Image")
     PngImagePlugin = lazy_module("PIL.PngImagePlugin")
 
-PillowImage: TypeAlias = "Image.Image"
+type PillowImage = "Image.Image"
 
 READABLE = ("PNG", "JPEG", "WEBP", "TIFF", "GIF", "BMP", "PPM", "JPEG2000", "AVIF", "HEIF", "TGA")
 """By Pillow. TGA has no signature, so it is tried last."""
@@ -286,7 +284,7 @@ def _map_read_errors(shown: str) -> Iterator[None]:
         warnings.simplefilter("ignore")
         try:
             yield
-        except (PIL.UnidentifiedImageError, _MissingPackageError):
+        except PIL.UnidentifiedImageError, _MissingPackageError:
             raise
         except Image.DecompressionBombError:
             raise ValueError(f"{shown} is too large: at most {PIXELS_MAX:,} pixels are allowed") from None

@@ -1,7 +1,5 @@
 """The `Image.Filter` filters, and contrast. All ignore invisible pixels."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING

@@ -4,11 +4,9 @@ Pillow draws an empty box for a letter that the font lacks, and its own font has
 devices differ, so a text that must look the same everywhere needs one that is given.
 """
 
-from __future__ import annotations
-
 import io
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
@@ -18,7 +16,7 @@ if TYPE_CHECKING:
 else:
     ImageFont = lazy_module("PIL.ImageFont")
 
-Font: TypeAlias = "ImageFont.FreeTypeFont | ImageFont.ImageFont"
+type Font = "ImageFont.FreeTypeFont | ImageFont.ImageFont"
 USUAL: Final = (
     "DejaVuSans.ttf",
     "NotoSans-Regular.ttf",

@@ -4,8 +4,6 @@ Each channel is a Pillow image in mode I;16, since Pillow has no 16-bit colour m
 colour space and its profile is written with them, since Pillow converts only 8-bit colours.
 """
 
-from __future__ import annotations
-
 import io
 import struct
 import zlib

@@ -1,7 +1,5 @@
 """Detect gaps left in a JPEG by a faulty card or an interrupted copy, which decoders would render as pixels."""
 
-from __future__ import annotations
-
 import io
 import re
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Warnings about what an image loses when edited. They omit the file name, since a whole folder gets the same ones."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from meshwit.model.activity_warnings import warn

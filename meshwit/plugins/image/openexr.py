@@ -4,8 +4,6 @@ The file holds linear light with premultiplied alpha. It is shown as Blender's v
 light above white is clipped.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Collection, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Prevent a saved image from overwriting a different photo: `IMG_1.heic` and `IMG_1.jpg` may be unrelated."""
 
-from __future__ import annotations
-
 import statistics
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -49,7 +47,7 @@ def preserve_photo(context: Context, file: Path, path: str, image: Blob, was: Re
                     "file-replaced",
                     f'"{path}" was an earlier result of {there.width} x {there.height} pixels, and is replaced',
                 )
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return False
     if is_of_camera:
         preserve_camera_file(context, file, path, "photo", is_other=is_other, keeps=keeps)

@@ -3,8 +3,6 @@
 Transfer functions and primaries use ITU-T H.273 codes. FFmpeg's own table takes seconds to build.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 

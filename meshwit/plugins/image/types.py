@@ -1,7 +1,5 @@
 """The script type `Image`: a blob with an image in its original file format."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from meshwit.blob import Blob as BlobHandle

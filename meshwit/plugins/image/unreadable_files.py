@@ -1,7 +1,5 @@
 """Says what a file is that cannot be opened as an image."""
 
-from __future__ import annotations
-
 import io
 import re
 from typing import BinaryIO, Final
@@ -36,7 +34,7 @@ def describe_content(file: BinaryIO) -> str:
         file.seek(0)
         head = file.read(1024)
         size = file.seek(0, io.SEEK_END)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return "its bytes cannot be read"
     if not head:
         return f"it is empty, {size} bytes"

@@ -4,11 +4,9 @@ Values are never changed in place, because all of them are shared, and those fro
 follow IEEE 754, as in other matrix libraries: overflow gives infinity and raises nothing.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
@@ -19,13 +17,13 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    Floats: TypeAlias = NDArray[np.float64]
+    type Floats = NDArray[np.float64]
 else:
     np = lazy_module("numpy")
 
-Value: TypeAlias = "Floats | SparseMatrix | SparseVector"
-AnyMatrix: TypeAlias = "Floats | SparseMatrix"
-AnyVector: TypeAlias = "Floats | SparseVector"
+type Value = "Floats | SparseMatrix | SparseVector"
+type AnyMatrix = "Floats | SparseMatrix"
+type AnyVector = "Floats | SparseVector"
 _PROBES = 3
 _ERROR_MAX = 1e-3
 """Relative error at which a solution triggers a warning."""

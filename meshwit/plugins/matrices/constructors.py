@@ -1,9 +1,7 @@
 """Creates matrices from values, tuples or random numbers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from meshwit.lang.types import describe
 from meshwit.lang.value_conversion import convert_scalar
@@ -15,7 +13,7 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    Floats: TypeAlias = NDArray[np.float64]
+    type Floats = NDArray[np.float64]
 else:
     np = lazy_module("numpy")
 

@@ -3,10 +3,8 @@
 Operators between them are activities: a product may take minutes, so it runs in a worker process, not in the leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any
 
 from meshwit.lang.hints.controller_hints import Hints
 from meshwit.lazy import lazy_module
@@ -33,7 +31,7 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    Floats: TypeAlias = NDArray[np.float64]
+    type Floats = NDArray[np.float64]
 else:
     np = lazy_module("numpy")
     Floats = Any  # the fields of records are evaluated, in their own modules

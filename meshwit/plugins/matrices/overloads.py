@@ -1,21 +1,17 @@
 """Declares one method as several forms of an activity, by a table of signatures for dense and sparse types."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Callable, Iterator
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 
 from meshwit.plugins.annotations import Script
 from meshwit.plugins.controller import Declared
 
-F = TypeVar("F", bound=Callable[..., Any])
 
-
-def forms(*signatures: str) -> Callable[[F], F]:
+def forms[F: Callable[..., Any]](*signatures: str) -> Callable[[F], F]:
     """Declares the forms of the activity below `@activity`: `"Matrix, Int -> Vector"`, in order of preference.
 
     Types follow the parameters in order. A parameter with a default is optional in each form.

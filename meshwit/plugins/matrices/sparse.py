@@ -7,11 +7,9 @@ is checked completely, because scipy reads outside of its arrays if indices are 
 These are classes of our own, not scipy's, so that a peer which only forwards them never imports scipy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
 
@@ -20,8 +18,8 @@ if TYPE_CHECKING:
     import scipy.sparse as sp
     from numpy.typing import NDArray
 
-    Floats: TypeAlias = NDArray[np.float64]
-    Indices: TypeAlias = NDArray[np.int32] | NDArray[np.int64]
+    type Floats = NDArray[np.float64]
+    type Indices = NDArray[np.int32] | NDArray[np.int64]
 else:
     np = lazy_module("numpy")
     sp = lazy_module("scipy.sparse")

@@ -4,8 +4,6 @@ Dense values are numpy arrays, which the codec supports natively. Sparse and den
 accepts the other when the type is known only at run time; with declared types, scripts use `Matrix.ToDense`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 

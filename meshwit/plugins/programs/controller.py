@@ -1,7 +1,5 @@
 """The Program controller: runs any installed program, on any device."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from meshwit.environments.descriptions import BUILT_PYTHON_VARIABLE

@@ -1,7 +1,5 @@
 """Finds an installed program: named by the owner of the device, on the path, or in the usual folders of its system."""
 
-from __future__ import annotations
-
 import glob
 import os
 import re

@@ -1,7 +1,5 @@
 """Run a program to completion, such as `ffmpeg` or `pdftotext`."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path

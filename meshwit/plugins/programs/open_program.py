@@ -8,8 +8,6 @@ It exits with the calling process: the script stops at end of input, and a worke
 The task's time and memory limits cover all child processes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ A run that looks for a package which the environment lacks is stopped; see `envi
 a Python call would, so that its peer builds again while the leader gives the run to any device.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 A run in the log is never applied again: its worker only gets the recorded reply, from which it makes the item's result.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import itertools

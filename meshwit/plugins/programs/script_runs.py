@@ -1,7 +1,5 @@
 """A call of `Program.Run`. In a Grid step the leader prepares and finishes it; otherwise the worker does."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """The calls of `Program.Run` in one Grid step, at the leader: prepares their attempts, and settles the replies."""
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import os

@@ -1,7 +1,5 @@
 """Cache what installed programs report about themselves, and query again when it is stale."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

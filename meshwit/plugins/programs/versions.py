@@ -1,7 +1,5 @@
 """Check a requirement's conditions on programs against this device."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -9,7 +7,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit.programs.portability.git_tools import find_program
 from meshwit.requirements.expressions import Compare, parse_requirement
@@ -24,7 +22,7 @@ _LABELLED: Final = r"(?i)\bversion:? +\"?[a-z]{0,2}(\d+(?:\.\d+)*)"
 _DOTTED: Final = r"(?<![\w./-])v?(\d+(?:\.\d+)+)"
 _TRAILING: Final = r"\A(?:[\w+-]+ )*(?:[A-Za-z]+-)?v?(\d+(?:\.\d+)*)\s"
 
-RunCommand: TypeAlias = Callable[[Sequence[str]], tuple[int, bytes]]
+type RunCommand = Callable[[Sequence[str]], tuple[int, bytes]]
 """Runs a command; returns its exit code and the start of its output. Raises OSError and TimeoutExpired."""
 
 

@@ -1,7 +1,5 @@
 """The Renderer controller: renders animated scenes with Mitsuba, by frame or by tile."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 import msgspec

@@ -6,8 +6,6 @@ three lobes onto each other. The result is a plain dictionary for `mitsuba.load_
 module that builds the transforms.
 """
 
-from __future__ import annotations
-
 import colorsys
 import math
 from typing import Any

@@ -16,8 +16,6 @@ Properties of Mitsuba behind this module:
 - The import takes 0.5 s and happens on first use.
 """
 
-from __future__ import annotations
-
 import importlib
 import struct
 import zlib

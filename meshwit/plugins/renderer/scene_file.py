@@ -12,8 +12,6 @@ Parameters for scenes, all optional:
   $angle   360 * $time, degrees, for `<rotate angle="$angle"/>` (Mitsuba's XML has no arithmetic)
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import re

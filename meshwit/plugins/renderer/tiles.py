@@ -4,8 +4,6 @@ Tiles of one grid cover each pixel exactly once. `assemble` refuses anything els
 passes as a finished frame. The origin is the upper left pixel, x to the right, y down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple

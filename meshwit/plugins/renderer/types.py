@@ -1,7 +1,5 @@
 """The script types of rendering: `Frame`, `Tile` of a frame, and `TileImage`, a rendered tile."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

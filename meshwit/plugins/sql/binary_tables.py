@@ -1,7 +1,5 @@
 """Read Parquet, Arrow and SQLite files, and write Parquet."""
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import sqlite3
@@ -129,7 +127,7 @@ def _arrow_column(cells: list[Any], name: str, what: str) -> Any:
             return pa.array(cells, pa.decimal128(38))
         if is_numeric or (len(kinds) == 1 and not mixes_zones):
             return pa.array(cells)
-    except (pa.ArrowException, OverflowError, TypeError):
+    except pa.ArrowException, OverflowError, TypeError:
         pass
     warn("mixed-column", f'the values of the column "{name}" have no common type, and become text', what)
     return pa.array([None if each is None else format_cell(each) for each in cells])

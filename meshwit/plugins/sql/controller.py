@@ -1,7 +1,5 @@
 """The activities that run SQL. They have their own controller, so that devices without DuckDB are left out."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from meshwit.bench.cores import ALL_CORES

@@ -4,8 +4,6 @@ DuckDB only splits the cells. A column is converted if every cell has one plain 
 those that our own reader finds.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 from collections.abc import Mapping

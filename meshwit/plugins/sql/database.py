@@ -1,7 +1,5 @@
 """A temporary DuckDB database, and its results as script values."""
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import math

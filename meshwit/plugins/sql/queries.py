@@ -4,8 +4,6 @@ Two independent barriers do that. The statement must be one SELECT without table
 in its syntax tree becomes a view that we define. Then DuckDB itself is locked to the files of these views.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

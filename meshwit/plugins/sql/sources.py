@@ -1,7 +1,5 @@
 """Turn the files and values that a query names into tables. Every path is resolved by the task's `Context`."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Split large delimited text into `StoredCells` with pyarrow, on several threads. It never detects a format."""
 
-from __future__ import annotations
-
 import codecs
 import io
 from array import array
@@ -39,7 +37,7 @@ def split_natively(text: str, start: int, separator: str, stored: list[StoredCel
             split = partial(_split_block, text, separator=separator, types=types)
             blocks = list(threads.map(split, block_slices(text, start, BLOCK_CHARS)))
             stored[:] = threads.map(_fill, stored, zip(*blocks, strict=True), repeat(separator))
-    except (ImportError, ValueError):
+    except ImportError, ValueError:
         return False
     return True
 

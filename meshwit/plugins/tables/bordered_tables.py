@@ -1,7 +1,5 @@
 """Parse tables as printed by databases and Markdown: with bars, rules and a row count."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ Each column is parsed as a whole, so that a number means the same in every row. 
 column's other cells, then the table's. If one remains, the error names the cell and the option that resolves it.
 """
 
-from __future__ import annotations
-
 import datetime
 import re
 from collections.abc import Iterable, Sequence

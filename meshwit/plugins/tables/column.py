@@ -1,7 +1,5 @@
 """A raw table column, and its table's number and date formats."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Parse a column's strings as dates."""
 
-from __future__ import annotations
-
 import datetime
 import re
 from collections import Counter

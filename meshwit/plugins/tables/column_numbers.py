@@ -1,7 +1,5 @@
 """Parse a column's strings as numbers."""
 
-from __future__ import annotations
-
 import decimal
 import math
 import re

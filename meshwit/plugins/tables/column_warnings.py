@@ -1,7 +1,5 @@
 """Warnings about a column: its conversion loses characters, or a few cells prevent the conversion."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

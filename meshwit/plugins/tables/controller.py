@@ -1,7 +1,5 @@
 """The Table controller: reads and writes tables as collections of maps, one per row."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

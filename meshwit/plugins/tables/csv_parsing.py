@@ -1,7 +1,5 @@
 """Parse delimited text with a header row."""
 
-from __future__ import annotations
-
 import csv
 import re
 from collections import Counter
@@ -112,7 +110,7 @@ def _read_by_column(text: str, separator: str, what: str, spelling: ValueFormat,
             _warn_uneven_rows(head, what, is_open=False)
             layout = find_layout(head, what, spelling, header=header)
         columns = _stored_columns(text, separator, what, layout) if layout.body else []
-    except (ValueError, csv.Error):
+    except ValueError, csv.Error:
         return None
     if not columns or _has_row(columns, []):
         return None

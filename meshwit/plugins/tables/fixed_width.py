@@ -1,7 +1,5 @@
 """Find the columns in space-aligned text, as printed by a till or an instrument."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Recognise the format of a table file by its content, and unpack compressed files."""
 
-from __future__ import annotations
-
 import bz2
 import codecs
 import enum
@@ -145,7 +143,7 @@ def _format_of(file: Path, head: bytes, what: str, encoding: str) -> TableFormat
     try:
         is_utf16 = head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         text = head.decode("utf-16" if is_utf16 else encoding.split(",")[0], "replace").removeprefix("\ufeff")
-    except (LookupError, ValueError):  # the reader reports a bad encoding
+    except LookupError, ValueError:  # the reader reports a bad encoding
         text = ""
     if (
         other := _match_signature(_OTHER_BINARIES, head)
@@ -171,7 +169,7 @@ def _inner_name(file: Path, compression: str, what: str) -> str | None:
     try:
         with zipfile.ZipFile(file) as archive:
             members = {each.filename: each for each in archive.infolist() if not each.is_dir()}
-    except (zipfile.BadZipFile, NotImplementedError):
+    except zipfile.BadZipFile, NotImplementedError:
         if file.suffix.lower() in _WORKBOOK_SUFFIXES:
             return None
         raise ValueError(f"{what} is a damaged or incomplete zip file") from None
@@ -201,7 +199,7 @@ def _unpack(file: Path, compression: str, name: str, what: str) -> Generator[byt
             yield from iter(lambda: stream.read(_CHUNK_BYTES), b"")
     except NotImplementedError:
         raise ValueError(f"{what} uses an unsupported compression method: unpack it first") from None
-    except (EOFError, OSError, zlib.error, lzma.LZMAError, zipfile.BadZipFile):
+    except EOFError, OSError, zlib.error, lzma.LZMAError, zipfile.BadZipFile:
         raise ValueError(f"{what} is a damaged or incomplete {compression} file") from None
 
 

@@ -1,7 +1,5 @@
 """Find a table's header row, below titles and above units, and key the values by it."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

@@ -1,13 +1,11 @@
 """Joins the rows of two tables by the values in some of their columns."""
 
-from __future__ import annotations
-
 import math
 import unicodedata
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from decimal import Decimal
-from typing import Any, TypeAlias
+from typing import Any
 
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import text_of
@@ -15,7 +13,7 @@ from meshwit.plugins.collections.sort_keys import identity
 from meshwit.plugins.context import Context
 from meshwit.plugins.tables.writing import columns_of, unify_column_names
 
-_Rows: TypeAlias = list[dict[str, Any]]
+type _Rows = list[dict[str, Any]]
 
 
 def join_rows(

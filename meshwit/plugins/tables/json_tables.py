@@ -1,7 +1,5 @@
 """Parse tables in JSON and JSON Lines."""
 
-from __future__ import annotations
-
 import json
 import math
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Warnings about spreadsheet cells whose value is not read: formulas without a result, errors and merged cells."""
 
-from __future__ import annotations
-
 import re
 import zipfile
 from collections.abc import Sequence
@@ -85,7 +83,7 @@ def _parts(file: Path, sheet: int) -> tuple[bytes, bytes]:
             book = parts.read("xl/workbook.xml")
             name = links[_SHEET.findall(book)[sheet]].decode(errors="replace")
             return book, parts.read(f"xl/{name}")
-    except (zipfile.BadZipFile, LookupError):
+    except zipfile.BadZipFile, LookupError:
         return b"", b""
 
 

@@ -1,7 +1,5 @@
 """Split delimited text into lines, or into columns without creating an object per row."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

@@ -1,7 +1,5 @@
 """Reads and writes spreadsheets."""
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import re

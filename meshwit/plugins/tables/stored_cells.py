@@ -1,7 +1,5 @@
 """Compact storage for the cells of a long column of delimited text."""
 
-from __future__ import annotations
-
 import re
 import struct
 import sys

@@ -1,7 +1,5 @@
 """Detect total rows, which would double a sum."""
 
-from __future__ import annotations
-
 import math
 import re
 from array import array

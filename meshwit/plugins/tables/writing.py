@@ -1,7 +1,5 @@
 """Write tables as text that spreadsheets display unchanged."""
 
-from __future__ import annotations
-
 import csv
 import datetime
 import decimal

@@ -5,8 +5,6 @@ activities with patterns have a time limit and never run in the leader's process
 backtracking.
 """
 
-from __future__ import annotations
-
 import decimal
 import re
 import unicodedata

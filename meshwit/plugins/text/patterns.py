@@ -1,7 +1,5 @@
 """Regular expressions and replacements from scripts."""
 
-from __future__ import annotations
-
 import re
 import warnings
 from collections.abc import Iterator
@@ -30,7 +28,7 @@ def compile_pattern(pattern: str, ignore_case: bool) -> re.Pattern[str]:
     except re.error as reason:
         where = "" if reason.pos is None else f" at character {reason.pos + 1}"
         raise ValueError(f'the pattern "{pattern}" is invalid{where}: {reason.msg}') from None
-    except (OverflowError, RecursionError):
+    except OverflowError, RecursionError:
         raise ValueError(f"the pattern {describe(pattern)} is too large") from None
 
 

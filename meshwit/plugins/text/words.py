@@ -1,7 +1,5 @@
 """Words and their frequencies, in any script."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections import Counter
@@ -101,7 +99,7 @@ def _errors(collections: Iterable[object]) -> Iterator[ValueError]:
         for item in () if collection is None else _iterable(collection, position):
             try:
                 word, count = item
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 word = count = None
             if type(word) is not str or type(count) is not int:
                 yield ValueError(f"item {position} holds {describe(item)} where a tuple (word, count) is needed")

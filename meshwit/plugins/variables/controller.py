@@ -1,7 +1,5 @@
 """The controller of the primitive types: constructors, ranges, clocks and identifiers."""
 
-from __future__ import annotations
-
 import datetime
 import uuid
 from collections.abc import Callable, Iterator, Sequence

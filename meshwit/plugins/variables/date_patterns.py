@@ -1,7 +1,5 @@
 """Format and parse dates with patterns such as `dd.MM.yyyy`. Day and month names are English."""
 
-from __future__ import annotations
-
 import datetime
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The Map script type: named values, as in records, JSON objects and table rows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -4,8 +4,6 @@ An operator on two types works in the smallest type that holds both without loss
 work in Double, as in C#. Overflow and division by zero are errors and never wrap or give infinity.
 """
 
-from __future__ import annotations
-
 import decimal
 import math
 import operator

@@ -1,7 +1,5 @@
 """The script type `ProcessingOptions`: options for the distribution of a Grid step."""
 
-from __future__ import annotations
-
 import operator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The script types Bool, String, Guid, Color, Object, Tuple, Array and Blob."""
 
-from __future__ import annotations
-
 import operator
 import re
 import uuid

@@ -4,8 +4,6 @@ A DateTimeOffset without a written offset is in UTC. With local time the same sc
 different devices.
 """
 
-from __future__ import annotations
-
 import calendar
 import datetime
 import operator

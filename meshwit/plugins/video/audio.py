@@ -1,14 +1,12 @@
 """Read audio from video and sound files, and write it to a new video as stereo AAC."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import math
 from collections.abc import Generator, Iterator
 from fractions import Fraction
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
@@ -25,7 +23,7 @@ if TYPE_CHECKING:
     from av.codec import context as codec_context
     from numpy.typing import NDArray
 
-    Samples: TypeAlias = NDArray[np.float32]
+    type Samples = NDArray[np.float32]
 else:
     av = lazy_module("av")
     np = lazy_module("numpy")

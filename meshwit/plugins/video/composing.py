@@ -1,7 +1,5 @@
 """Composes a video from a collection of images, some of which may be missing."""
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import Iterator, Sequence

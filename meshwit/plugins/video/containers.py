@@ -4,8 +4,6 @@ Only containers that hold their own data are read: a playlist could make FFmpeg 
 wrote into it.
 """
 
-from __future__ import annotations
-
 import warnings
 from pathlib import Path
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """The Video controller: composes, reads and joins videos."""
 
-from __future__ import annotations
-
 import math
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Annotated, Any

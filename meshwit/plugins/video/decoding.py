@@ -3,8 +3,6 @@
 Frames are numbered from 0 in the order of display. They are returned as `display` shows them.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from datetime import datetime

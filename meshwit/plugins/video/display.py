@@ -1,7 +1,5 @@
 """Frames as a player shows them on an ordinary screen: upright, with square pixels, in the colours of sRGB."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
@@ -86,7 +84,7 @@ class Display:
         while True:
             try:
                 yield self._fields.vpull()
-            except (BlockingIOError, EOFError):
+            except BlockingIOError, EOFError:
                 return
 
     def _unrotated_size(self, frame: Any) -> tuple[int, int]:

@@ -5,8 +5,6 @@ processors, bit-exact colour conversion, no dates and no program names in the fi
 declares that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from fractions import Fraction
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Video metadata preserved when rewriting: date, location, title, keywords and credits."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from datetime import datetime, timedelta

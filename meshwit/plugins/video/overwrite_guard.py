@@ -1,7 +1,5 @@
 """Prevent a saved video from overwriting a camera original."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshwit.blob import Blob
@@ -33,7 +31,7 @@ def preserve_video(context: Context, file: Path, path: str, video: Blob, was: Re
                     )
                 return False
             is_other = old.started_at != VideoMetadata(new).started_at
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return False
     preserve_camera_file(context, file, path, "video", is_other=is_other, keeps=keeps)
     return True

@@ -1,7 +1,5 @@
 """Make timestamps continuous in MPEG streams concatenated from separate recordings."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from fractions import Fraction

@@ -1,13 +1,11 @@
 """Re-encode videos as one MP4, preserving frame timing and audio sync."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
@@ -32,9 +30,9 @@ if TYPE_CHECKING:
 else:
     av = lazy_module("av")
 
-TimeRange: TypeAlias = tuple[Fraction, Fraction | None]
+type TimeRange = tuple[Fraction, Fraction | None]
 """Start and stop in seconds; None for the end."""
-_Piece: TypeAlias = tuple[Fraction, Fraction | None, Any]
+type _Piece = tuple[Fraction, Fraction | None, Any]
 """A frame or some sound; see `_parts`."""
 _APART_S = 2
 """Maximum interleaving distance between frames and their audio."""

@@ -1,7 +1,5 @@
 """The script types `Video`, a blob with a video, and `VideoInfo`, its properties."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import msgspec

@@ -1,14 +1,11 @@
 """The messages between a worker process and its job's supervisor. Both are on the caller's device."""
 
-from __future__ import annotations
-
 import enum
 import socket
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
-T = TypeVar("T")
 LOOPBACK: Final = "127.0.0.1"
 GREETING: Final = b"meshwit turns\n"
 """A supervisor's answer to its secret. Once it has ended, another program may have its port."""
@@ -75,7 +72,7 @@ def send(connection: socket.socket, message: object) -> None:
     connection.sendall(len(data).to_bytes(4, "little") + data)
 
 
-def receive(connection: socket.socket, kind: type[T]) -> T:
+def receive[T](connection: socket.socket, kind: type[T]) -> T:
     """Wait for a message. Raises OSError."""
     if (size := int.from_bytes(read_exactly(connection, 4), "little")) > _MESSAGE_BYTES_MAX:
         raise ConnectionError("the message is too long")

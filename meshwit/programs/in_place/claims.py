@@ -6,14 +6,12 @@ shows that the run for `b.mov` will write `out/b.mp4`, whether or not the comman
 Paths are strings with `/`. They are compared regardless of case, which at worst makes two runs take turns.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit.programs.in_place.channel import Company
 from meshwit.workspace.paths import fold_name
@@ -22,9 +20,9 @@ SHAPES_MAX: Final = 64
 """Temporary files with random names would add a shape for every run."""
 _LETTER: Final = r"[^\W\d_]"
 
-_Form: TypeAlias = tuple[int, int]
+type _Form = tuple[int, int]
 """The position of an argument, and which part of it: see `_list_parts`."""
-_Shape: TypeAlias = tuple[str | _Form, ...]
+type _Shape = tuple[str | _Form, ...]
 """A path in which the parts that came from arguments are left open."""
 
 

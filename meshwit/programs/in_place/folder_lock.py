@@ -3,8 +3,6 @@
 A supervisor holds the lock for all its runs. But it may be killed while they go on, so each also holds one of its own.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import uuid

@@ -4,8 +4,6 @@ They arrive late, but in order. So to know that all have arrived, we create a fi
 Watchman does with its cookies. That also shows whether the disk sends any: network drives may not.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

@@ -1,7 +1,5 @@
 """Recognizes the changes in a folder that no run has made, or that runs may share."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterable

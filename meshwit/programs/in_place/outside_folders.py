@@ -3,8 +3,6 @@
 Those folders are not watched, since they may be as large as a home folder. They are listed before and after the run.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import posixpath

@@ -1,7 +1,5 @@
 """Reports to a supervisor which files another process writes for its job, such as the log of a detached `each`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from pathlib import Path

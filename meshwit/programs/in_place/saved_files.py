@@ -3,8 +3,6 @@
 Such a record is written after its changes, as a transaction that is already done. `undo` reverses it like any other.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
@@ -152,7 +150,7 @@ class SavedFiles:
     def _find(self, path: str) -> os.stat_result | None:
         try:
             return os.lstat(locate(self._folder, path))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
 
     def _save_once(self, path: str, status: os.stat_result) -> _Copy:

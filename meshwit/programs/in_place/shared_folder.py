@@ -1,7 +1,5 @@
 """Takes runs in place through their turns, and accounts for all that changes in the folder meanwhile."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import itertools

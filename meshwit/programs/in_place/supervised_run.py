@@ -4,8 +4,6 @@ Without a supervisor, one program runs at a time. The job of an earlier release 
 ended with its leader while the request waited.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """Answers the worker processes that run a job's programs in place. Until one asks, it only listens."""
 
-from __future__ import annotations
-
 import contextlib
 import hmac
 import os

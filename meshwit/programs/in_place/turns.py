@@ -1,7 +1,5 @@
 """Decides which runs in place may overlap, and whose a change is. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

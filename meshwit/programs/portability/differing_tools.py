@@ -4,8 +4,6 @@
 deviates on neither. Other programs are not judged, so a job only reports that it has used several systems.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import lru_cache

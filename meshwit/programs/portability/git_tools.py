@@ -1,7 +1,5 @@
 """Finds the POSIX shell and tools of Git for Windows. Its recommended setup puts only `git` itself on the `PATH`."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Mapping

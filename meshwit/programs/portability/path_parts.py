@@ -1,7 +1,5 @@
 """Splits the inputs of a command as paths of the caller's system, whichever device builds the command. Core."""
 
-from __future__ import annotations
-
 import ntpath
 import posixpath
 import re

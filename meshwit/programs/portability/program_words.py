@@ -1,7 +1,5 @@
 """Replaces the words with which a command starts a program, and leaves the same words elsewhere alone."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -5,8 +5,6 @@ take its third folder for a label. So a worker process makes its first such run 
 counts only if both agree. A result that differs for any other reason, such as a date, looks the same.
 """
 
-from __future__ import annotations
-
 import itertools
 from typing import Final
 

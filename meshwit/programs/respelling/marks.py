@@ -1,7 +1,5 @@
 """Marks the absolute paths and the pipes in shell code, and adapts that code to a copy."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

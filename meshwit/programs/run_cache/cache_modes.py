@@ -1,11 +1,9 @@
 """The two modes of the run cache, and how a user chooses one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Final, Literal, TypeAlias, get_args
+from typing import Final, Literal, get_args
 
-CacheMode: TypeAlias = Literal["content", "times"]
+CacheMode = Literal["content", "times"]
 """Both compare contents. The second also compares the times of the files that a program has examined."""
 IGNORE_VARIABLE: Final = "MESHWIT_CACHE_IGNORE"
 

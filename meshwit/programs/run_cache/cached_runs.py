@@ -1,7 +1,5 @@
 """The stored form of a run: its result, and the conditions under which running it again would give the same."""
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import zlib

@@ -1,7 +1,5 @@
 """Turns the trace of a run into the conditions under which its result holds."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 import stat

@@ -1,7 +1,5 @@
 """Reads the caller's files for the run cache. Functions raise OSError, and ViewFaultError if a version is gone."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os
@@ -33,7 +31,7 @@ def read_status(path: bytes, earlier: FileStatus | None) -> FileStatus | None:
         if earlier and _is_unchanged(found, earlier):
             return earlier
         status: FileStatus | None = _caller_files.CallerFiles().status(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError:
         return FileStatus(0)

@@ -1,7 +1,5 @@
 """Looks up and stores the runs of one job, on the caller's device."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -89,7 +87,7 @@ class JobCache:
         for file in run_store.list_files(self._make_key(request)):
             try:
                 found = self._match(decode_run(file.read_bytes()), prepared, request)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 found = _DAMAGED
             if IS_DEBUGGING:
                 log_debug("the entry %s: %s", file, found if isinstance(found, CacheUse) else "matches")

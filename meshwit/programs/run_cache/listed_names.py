@@ -1,7 +1,5 @@
 """Which names of a listing can have influenced a run. Core."""
 
-from __future__ import annotations
-
 import fnmatch
 import re
 import stat

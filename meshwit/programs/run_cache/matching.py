@@ -1,7 +1,5 @@
 """Compares an entry with the caller's files, and builds the reply that a run would give now."""
 
-from __future__ import annotations
-
 import os
 import stat
 import time
@@ -65,7 +63,7 @@ class EntryMatch:
                 path = listing.path
                 if miss := self._compare_listing(listing):
                     return miss
-        except (OSError, ViewFaultError):
+        except OSError, ViewFaultError:
             return self._describe(path, "is changing, or cannot be read")
         return by_times
 

@@ -4,8 +4,6 @@ A plain command has only literal words, `*`, operators, and builtins that evalua
 syntax makes it an arbitrary program.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Looks up one program of a run in the table of known tools. Core."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 

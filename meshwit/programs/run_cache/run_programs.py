@@ -1,7 +1,5 @@
 """Decides, by the table of known tools, which times and which listed names the programs of a run can have used."""
 
-from __future__ import annotations
-
 import enum
 import re
 import stat

@@ -1,7 +1,5 @@
 """Which variables and settings are part of a run's identity. Core."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The files of the run cache, which all processes of a user share without a lock. Only that user can read them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 At its first miss, a job asks each device for the entries of its folder. Large outputs follow only for those that match.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ Each is either sent or named in a warning. Only numbers are sent to other people
 variable, a setting may hold a password, even for a package that no task uses.
 """
 
-from __future__ import annotations
-
 import inspect
 import logging
 import operator

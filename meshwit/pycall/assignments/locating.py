@@ -1,7 +1,5 @@
 """Decides whether a target of the main module lies in a package, and through which modules a worker can reach it."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from itertools import repeat

@@ -4,21 +4,19 @@ This module imports only the standard library, since its source is also sent to 
 Later workers recognize that call by the name of this module, which must therefore stay.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import importlib.util
 import pickle
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Step: TypeAlias = str | tuple[Any] | None
+type Step = str | tuple[Any] | None
 """The name of an attribute, a tuple with the key of an item, or `CONTENTS`."""
-Route: TypeAlias = tuple[str, tuple[Step, ...]]
+type Route = tuple[str, tuple[Step, ...]]
 """The name of a module, and the steps from there."""
-SentAssignment: TypeAlias = tuple[str, list[Route], bytes | None, int]
+type SentAssignment = tuple[str, list[Route], bytes | None, int]
 """The path as text, the routes to its place, the pickled value, and how many modules were loaded before the statement.
 
 The value is empty if it was deleted, and None if it is in `CallerContext.private_assignments`.

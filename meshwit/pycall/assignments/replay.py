@@ -4,8 +4,6 @@ The caller's values already include what its modules did on import. So an import
 changes them here, and one that it made before an assignment does not see that assignment.
 """
 
-from __future__ import annotations
-
 import contextlib
 import pickle
 import sys

@@ -3,14 +3,12 @@
 It does not decide whether a statement has run. The caller sends the present value, which is right in either case.
 """
 
-from __future__ import annotations
-
 import ast
 import enum
 from collections import ChainMap
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from meshwit.pycall.pickling.main_source import is_main_guard, parse_source, resolve_module
 
@@ -27,9 +25,9 @@ class Opaque(enum.Enum):
     CALL = "()"
 
 
-NamePath: TypeAlias = tuple[Any, ...]
+type NamePath = tuple[Any, ...]
 """A module's name, followed by steps as in `places` or `Opaque` ones. Global variables belong to `MAIN`."""
-_Bindings: TypeAlias = dict[str, list[NamePath]]
+type _Bindings = dict[str, list[NamePath]]
 
 
 class Target(NamedTuple):
@@ -199,6 +197,6 @@ def _find_paths(node: ast.expr, names: Mapping[str, list[NamePath]]) -> list[Nam
 def _read_key(node: ast.expr) -> object:
     try:
         hash(key := ast.literal_eval(node))
-    except (ValueError, TypeError, MemoryError, RecursionError):
+    except ValueError, TypeError, MemoryError, RecursionError:
         return Opaque.KEY
     return (key,)

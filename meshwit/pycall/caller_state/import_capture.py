@@ -8,14 +8,12 @@ how the package loads:
 - A function changes variables, and either imports the package itself or may be the initializer, as for JAX.
 """
 
-from __future__ import annotations
-
 import ast
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from types import ModuleType
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from meshwit.files.python_sources import parse_strictly
 from meshwit.pycall.caller_state.main_imports import MAIN_IMPORTS, list_main_sources
@@ -33,7 +31,7 @@ _APPLIED_FIRST: Final = frozenset({"environ", "path"})
 """A template has the caller's variables and module path."""
 
 
-_Place: TypeAlias = tuple[int, int]
+type _Place = tuple[int, int]
 
 
 class _Import(NamedTuple):
@@ -125,7 +123,7 @@ def _analyze(source: str | bytes) -> _SourceFacts:
     try:
         tree = parse_strictly(source if len(source) <= SOURCE_BYTES_MAX else "")
         nodes = list(_walk_in_order(tree, is_in_function=False))
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return _SourceFacts()
     imports, bound = list[_Import](), set[str]()
     spans = list(_find_temporary_variables([node for node, is_in_function in nodes if not is_in_function]))

@@ -1,7 +1,5 @@
 """Describes the main file for an executor whose worker processes import it; see `pycall.pickling.main_import`."""
 
-from __future__ import annotations
-
 import ast
 import multiprocessing
 import sys

@@ -5,8 +5,6 @@ only two kinds: those whose names the file never uses, and small ones that build
 The caller's own modules never count: they may be scripts, and running one again may overwrite its files.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import sys
@@ -91,7 +89,7 @@ def _read_main(file: str) -> bytes:
 def _imports_in(source: str | bytes) -> tuple[tuple[str, bool], ...]:
     try:
         tree = parse_strictly(source)
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return ()
     nodes = list(ast.walk(tree))
     used = {node.id for node in nodes if isinstance(node, ast.Name)}

@@ -5,8 +5,6 @@ packages, and the caller's sibling modules, which may be imported later. Archive
 once per device.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

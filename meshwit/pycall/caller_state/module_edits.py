@@ -4,8 +4,6 @@ Worker processes import the snapshot. Modules that only tasks import are read fr
 that may hold the old code must not be reused.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib.util
 import logging
@@ -150,7 +148,7 @@ def _has_other_functions(module: ModuleType, code: bytes) -> bool:
     """True if a module's function differs from that in this source or bytecode."""
     try:
         whole = code_object(code, str(module.__file__))
-    except (SyntaxError, ValueError, EOFError):
+    except SyntaxError, ValueError, EOFError:
         return True
     codes = (each.__code__ for each in list(vars(module).values()) if type(each) is FunctionType)
     own = (each for each in codes if each.co_filename == module.__file__ and each.co_qualname.isidentifier())

@@ -5,14 +5,12 @@ This analysis is frozen: do not add patterns. It misses indirect changes to a co
 effects, and mistakes per-process values such as `os.getpid()` for changed settings.
 """
 
-from __future__ import annotations
-
 import ast
 import enum
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from meshwit.pycall.pickling.main_source import parse_source
 
@@ -23,7 +21,7 @@ CALLED: Final = "()"
 """Suffix for the result of calling a function or class."""
 INSIDE: Final = "[]"
 """Suffix for a name whose value may be mutated in place, unless it is a number or string."""
-NamePath: TypeAlias = tuple[str, ...]
+type NamePath = tuple[str, ...]
 """`("conf", "VAT")` for `conf.VAT`."""
 
 
@@ -191,7 +189,7 @@ def _changed_by(node: ast.AST, module: str) -> list[str]:
 def _literal(node: ast.expr) -> Any:
     try:
         return ast.literal_eval(node)
-    except (ValueError, TypeError, MemoryError, RecursionError):
+    except ValueError, TypeError, MemoryError, RecursionError:
         return ValueOrigin.COMPUTED
 
 

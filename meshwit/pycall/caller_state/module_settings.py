@@ -7,8 +7,6 @@ own. Data derived from a changed name is sent too, since a worker may import the
 set. A full scan runs only when a watched name changes.
 """
 
-from __future__ import annotations
-
 import enum
 import io
 import logging
@@ -21,7 +19,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from pathlib import Path, PurePath
 from types import FunctionType, ModuleType
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from meshwit.pycall.caller_state.module_names import (
     ALL,
@@ -68,12 +66,12 @@ _DATA: Final = frozenset(
     }
 )
 """Packages whose objects are data, as are those of the caller. Others, such as connections, belong to a process."""
-_Pickles: TypeAlias = dict[str, dict[str, bytes]]
+type _Pickles = dict[str, dict[str, bytes]]
 """By module and name."""
 _log = logging.getLogger("meshwit")
 _ANY_MODULE: Final = ""
 """Placeholder module for a name imported with `from`."""
-_Place: TypeAlias = tuple[str, str]
+type _Place = tuple[str, str]
 """Module and name."""
 
 
@@ -339,7 +337,7 @@ def _dumps(value: object) -> bytes:
     file = _LimitedWriter()
     try:
         pickle.dump(value, file, 5)
-    except (pickle.PicklingError, AttributeError):  # it holds a lambda
+    except pickle.PicklingError, AttributeError:  # it holds a lambda
         return dumps_by_value(value)
     data = file.getvalue()
     return dumps_by_value(value) if b"__main__" in data else data

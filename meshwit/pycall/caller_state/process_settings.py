@@ -4,8 +4,6 @@ Each is read from a module the caller has loaded and compared with its default. 
 processes replay.
 """
 
-from __future__ import annotations
-
 import builtins
 import copy
 import decimal

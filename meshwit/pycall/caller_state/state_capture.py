@@ -5,8 +5,6 @@ Reloading one (`importlib.reload`) makes the caller a new tenant, whose function
 old code. So does editing their files, though tasks run the loaded code until a reload.
 """
 
-from __future__ import annotations
-
 import contextlib
 import multiprocessing
 import os

@@ -3,8 +3,6 @@
 This runs for every call, over possibly hundreds of modules, so it avoids Python-level loops.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from operator import call, is_
 from typing import Any

@@ -1,7 +1,5 @@
 """Recognises a Python interpreter by its name, and reads its arguments. Core."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple

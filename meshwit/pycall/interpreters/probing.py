@@ -1,7 +1,5 @@
 """Starts an interpreter with `probe`, and reads its answer. Adapter."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
@@ -79,5 +77,5 @@ def probe_python(
             ).stdout
         # Unlike msgspec, `json` accepts the surrogates that stand for the bytes of a file name.
         return msgspec.convert(json.loads(printed.rstrip().rpartition(b"\n")[2]), ProbedPython)
-    except (OSError, ValueError, subprocess.SubprocessError, msgspec.MsgspecError):
+    except OSError, ValueError, subprocess.SubprocessError, msgspec.MsgspecError:
         return None

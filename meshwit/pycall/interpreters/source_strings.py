@@ -80,7 +80,7 @@ def _list_bindings(node: ast.AST, calls: dict[str, list[ast.Call]]) -> Iterator[
     """Yield the names that a node binds, each with an expression that gives it a value. Scopes are ignored."""
     if isinstance(node, ast.FunctionDef):
         for call in calls.get(node.name, ()):
-            yield from zip((parameter.arg for parameter in node.args.args), call.args)  # noqa: B905
+            yield from zip((parameter.arg for parameter in node.args.args), call.args)
             yield from ((node.args.vararg.arg, each) for each in call.args) if node.args.vararg else ()
         yield from ((node.name, each.value) for each in ast.walk(node) if isinstance(each, ast.Return) and each.value)
     elif (value := getattr(node, "value", None) or getattr(node, "iter", None)) is not None:

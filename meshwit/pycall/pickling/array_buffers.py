@@ -4,8 +4,6 @@ The codec decodes `bytes` as a copy but an array as a view, so these buffers tra
 releases accept. The recipient maps them copy-on-write: it may modify them, and nobody else sees that.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import weakref

@@ -8,8 +8,6 @@ initializer, which functions share as in a single process. A class sent back to 
 unchanged there.
 """
 
-from __future__ import annotations
-
 import importlib
 import io
 import marshal

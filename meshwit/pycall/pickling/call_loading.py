@@ -1,7 +1,5 @@
 """Marks the moment at which a worker process has loaded what a call needs, and can no longer give the call back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 

@@ -1,7 +1,5 @@
 """Pickles and unpickles calls, results and exceptions, with their large buffers out of band."""
 
-from __future__ import annotations
-
 import mmap
 import operator
 import pickle

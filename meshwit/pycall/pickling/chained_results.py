@@ -4,8 +4,6 @@ The worker also stores such a result as a blob, and the caller sends it on as a 
 Both sides only guess, so they need no agreement: a blob is named by its content, and a missing one is fetched.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import deque
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ cloudpickle creates an empty class and then sets its attributes. That loses what
 state of enum members, and deferred annotations. Older peers can load all that is added here, or ignore it.
 """
 
-from __future__ import annotations
-
 import sys
 import typing
 from collections.abc import Callable

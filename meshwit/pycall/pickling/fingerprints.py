@@ -4,8 +4,6 @@ Pickles differ in the order of sets, the ids of classes, the names of notebook c
 Other differences remain: equal values can get different fingerprints, but different values never get the same one.
 """
 
-from __future__ import annotations
-
 import hashlib
 import pickle
 import sys

@@ -4,8 +4,6 @@ This covers a method's instance, a `partial`'s arguments and callable objects. P
 globals. Large arrays are copy-on-write.
 """
 
-from __future__ import annotations
-
 import io
 import mmap
 import pickle
@@ -13,13 +11,13 @@ import tempfile
 from collections.abc import Callable
 from functools import cache, partial
 from types import BuiltinFunctionType, FunctionType, ModuleType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from meshwit.pycall.pickling.by_value import is_named_export
 from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.pickling.process_generators import generator_reducers, name_of_generator
 
-Function: TypeAlias = Callable[..., Any]
+type Function = Callable[..., Any]
 MAPPED_BYTES_MIN: Final = 1024 * 1024
 _SHARED: Final = (FunctionType, type, ModuleType, type(cache(int)))
 

@@ -4,8 +4,6 @@ Under the `spawn` start method a child runs the main file again. Worker processe
 file and a script may lack the `__main__` guard. This module closes the usual gaps between the two.
 """
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 import pkgutil

@@ -4,8 +4,6 @@ A copy is preferred, since it has the state that the caller has given the object
 what a module offers but does not survive a round trip through pickle, such as `mpmath.mp` and `loguru.logger`.
 """
 
-from __future__ import annotations
-
 import pickle
 import sys
 from collections.abc import Callable, Container

@@ -5,8 +5,6 @@ reference, and each worker process fetches its own pickle from the caller over a
 caller's `authkey`. Requires a system that can send file descriptors.
 """
 
-from __future__ import annotations
-
 import importlib
 import logging
 import pickle

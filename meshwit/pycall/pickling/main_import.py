@@ -3,8 +3,6 @@
 This module imports only the standard library, since its source is sent to the workers; see `source_calls`.
 """
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 import linecache

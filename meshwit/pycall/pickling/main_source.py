@@ -1,7 +1,5 @@
 """Reads the source of the caller's main module: a file, the text of `python -c`, or the cells of a notebook."""
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import os
@@ -38,7 +36,7 @@ def parse_source(text: str | bytes) -> ast.Module:
     try:
         with warnings.catch_warnings(action="ignore"):  # the caller has already seen them
             return parse_strictly(text)
-    except (SyntaxError, ValueError):  # a C module, or a cell with an error
+    except SyntaxError, ValueError:  # a C module, or a cell with an error
         return ast.Module([], [])
 
 

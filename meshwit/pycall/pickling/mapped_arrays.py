@@ -4,8 +4,6 @@ Only the caller's device has the file, so opening it raises an audit event that 
 Read-only mapped arrays are sent as data, like any other.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Finds the variables that an initializer has set or modified, so that later functions can share them."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import pickle

@@ -1,7 +1,5 @@
 """Loads pickles from other operating systems, which name classes and modules that only their own system has."""
 
-from __future__ import annotations
-
 import io
 import os
 import pickle

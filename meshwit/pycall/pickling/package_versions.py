@@ -3,8 +3,6 @@
 A function's results may depend on them. The last version component is ignored: 2.1.3 and 2.1.4 match.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from functools import lru_cache
@@ -41,7 +39,7 @@ def version_of(name: str, module: object) -> str:
 def _recorded_version(name: str) -> str:
     try:
         return metadata.version(name)
-    except (metadata.PackageNotFoundError, ValueError):
+    except metadata.PackageNotFoundError, ValueError:
         return ""
 
 

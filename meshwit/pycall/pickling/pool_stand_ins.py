@@ -4,8 +4,6 @@ Libraries keep a pool beside their functions, as DEAP's toolbox keeps `pool.map`
 or rebuilds such an object, whereas our workers get a pickle of it.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from functools import cache, partial

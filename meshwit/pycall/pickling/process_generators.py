@@ -4,8 +4,6 @@ Each process has its own. Functions imported from these modules hold them, and s
 copies, all worker processes would draw the same numbers.
 """
 
-from __future__ import annotations
-
 import pkgutil
 import random
 import sys

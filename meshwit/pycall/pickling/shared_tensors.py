@@ -1,7 +1,5 @@
 """Refuse to pickle shared-memory torch tensors: tasks would write to a copy without the caller noticing."""
 
-from __future__ import annotations
-
 import pickle
 import sys
 from collections.abc import Callable

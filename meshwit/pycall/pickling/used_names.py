@@ -1,7 +1,5 @@
 """Finds global variables and modules that a function uses without cloudpickle seeing it."""
 
-from __future__ import annotations
-
 import dis
 import sys
 from collections.abc import Collection, Iterable, Iterator

@@ -7,8 +7,6 @@ A **probe** is a pickle that leaves out the bulk of a value, which is compared i
   not do, since 1 equals `True`, and 0.0 equals -0.0.
 """
 
-from __future__ import annotations
-
 import hashlib
 import mmap
 import operator

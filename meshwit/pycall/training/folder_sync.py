@@ -1,7 +1,5 @@
 """Exchanges the files that long-running processes write with the caller's folder, as soon as they are complete."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
@@ -222,7 +220,7 @@ def _is_unlisted(path: bytes, recent: Entries) -> bool:
 def _stamp_of(file: Path) -> _Stamp | None:
     try:
         return _stamp(file.lstat())
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 

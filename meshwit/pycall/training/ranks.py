@@ -1,7 +1,5 @@
 """The two calls that `meshwit train` makes on each device: `survey`, then `run_ranks`."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

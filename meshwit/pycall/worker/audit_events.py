@@ -1,7 +1,5 @@
 """The audit events of Python that show a use of files or programs, by what they do."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Makes `breakpoint()` in a call say how to debug it. A worker process has no terminal for a prompt."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import reprlib

@@ -1,7 +1,5 @@
 """Informs the submitter's peer about the calls of a map whose folder was sent ahead."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

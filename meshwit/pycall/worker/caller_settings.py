@@ -1,8 +1,6 @@
 """Apply the caller's settings in a worker process; see `caller_state.module_settings`,
 `caller_state.process_settings` and `assignments.capture`."""
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import importlib

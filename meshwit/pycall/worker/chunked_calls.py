@@ -1,7 +1,5 @@
 """Runs several calls of a `meshwit.Pool` as one task."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

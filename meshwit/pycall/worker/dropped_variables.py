@@ -4,8 +4,6 @@ Packages do without `HF_HOME` or `SSL_CERT_FILE`, and use this device's files. B
 in the caller would silently give another result.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import traceback

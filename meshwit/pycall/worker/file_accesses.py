@@ -1,7 +1,5 @@
 """Translates the audit events of a running call into requests to its `FolderMirror`."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

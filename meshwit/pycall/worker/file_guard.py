@@ -11,8 +11,6 @@ Installed packages and network drives (the same everywhere) stay accessible, and
 temporary files. Libraries that bypass Python are detected if listed in `native_files`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import site

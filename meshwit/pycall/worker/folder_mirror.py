@@ -4,8 +4,6 @@ A call sees each file as it is at the first access. Nothing reaches the caller's
 it can be abandoned at any point, and repeated on the caller's device.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import gc

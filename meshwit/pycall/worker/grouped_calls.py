@@ -1,7 +1,5 @@
 """Makes many short calls of a function as one task: the worker's side of `executor.call_groups`."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import sys

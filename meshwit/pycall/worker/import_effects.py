@@ -1,7 +1,5 @@
 """Repeats those imports of the caller's main file that have effects; see `caller_state.main_imports`."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import sys

@@ -1,7 +1,5 @@
 """Hook module imports before the importer continues."""
 
-from __future__ import annotations
-
 import importlib.abc
 import importlib.machinery
 import sys

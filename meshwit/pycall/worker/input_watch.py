@@ -5,8 +5,6 @@ so a call that loads opaque code or starts a program depends on all variables. W
 audit events, so such a call has unknown inputs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

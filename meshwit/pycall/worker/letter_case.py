@@ -1,7 +1,5 @@
 """Gives the names in a call's copy the meaning that they have on the caller's disk, if either disk ignores case."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Make a worker import the caller's modules as loaded, even if their files have changed."""
 
-from __future__ import annotations
-
 import importlib.abc
 import importlib.util
 import marshal

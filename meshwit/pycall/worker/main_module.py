@@ -4,8 +4,6 @@ pickle finds functions and classes by module and name, in a task as anywhere. Ea
 its own copy of the caller's globals, so names are looked up in the copies of the functions that are running.
 """
 
-from __future__ import annotations
-
 import pickle
 import sys
 import threading

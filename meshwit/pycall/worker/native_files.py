@@ -4,8 +4,6 @@ C and Rust libraries bypass Python's audit hooks, which `file_guard` relies on f
 listed here are wrapped to raise the `open` event with their path.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import io
 import os
@@ -16,7 +14,7 @@ from contextlib import contextmanager, suppress
 from functools import partial, wraps
 from itertools import takewhile
 from types import ModuleType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from meshwit.lazy import lazy_pattern
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
@@ -97,8 +95,8 @@ OF_PATHS: Final = lazy_pattern(r"file|path|source|where|dir|database|dest|font|w
 _HAS_FOLDER: Final = lazy_pattern(r"\w[/\\]\w")
 _IMMUTABLE: Final = 1 << 8
 """`Py_TPFLAGS_IMMUTABLETYPE`."""
-_Wrapper: TypeAlias = Callable[[Callable[..., Any]], Callable[..., Any]]
-_Tables: TypeAlias = tuple[tuple[Mapping[str, tuple[str, ...]], _Wrapper], ...]
+type _Wrapper = Callable[[Callable[..., Any]], Callable[..., Any]]
+type _Tables = tuple[tuple[Mapping[str, tuple[str, ...]], _Wrapper], ...]
 _adapters: Final[list[Callable[[Any], Any]]] = []
 
 

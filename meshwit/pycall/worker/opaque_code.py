@@ -1,7 +1,5 @@
 """Finds opaque code: native code that may read files, variables or servers without an audit event."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import sys

@@ -9,8 +9,6 @@ there too, and libraries such as zarr take a missing file for an empty value. Tw
 A call may also create entries in the temporary folder, as long as it removes those that it names itself.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import tempfile

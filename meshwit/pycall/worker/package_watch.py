@@ -4,8 +4,6 @@ A call is stopped as soon as anything looks for such a package, so no fallback f
 result. A package that nothing looks for cannot matter, so it never excludes a device or starts a build.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re

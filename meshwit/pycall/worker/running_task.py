@@ -1,7 +1,5 @@
 """What a worker process offers to the code around its running task."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 

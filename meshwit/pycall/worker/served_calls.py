@@ -4,8 +4,6 @@ The caller opens a local connection and submits this function as an ordinary cal
 with all its limits, until the caller ends it. See `executor.direct_calls`.
 """
 
-from __future__ import annotations
-
 import pickle
 from contextlib import suppress
 from typing import Final

@@ -1,18 +1,16 @@
 """Apply the caller's logging and warning settings to tasks; see `caller_state.process_settings`."""
 
-from __future__ import annotations
-
 import logging
 import re
 import sys
 import traceback
 import warnings
 from collections.abc import Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from meshwit.moved_modules import use_released_name
 
-WarningFilter: TypeAlias = tuple[str, re.Pattern[str] | None, tuple[str, str], re.Pattern[str] | str | None, int]
+type WarningFilter = tuple[str, re.Pattern[str] | None, tuple[str, str], re.Pattern[str] | str | None, int]
 """An entry of `warnings.filters` that gives its category by module and name, since tasks may never need its package."""
 HANDLED: Final = "!"
 """Logger name suffix: its own handlers have already seen the record."""

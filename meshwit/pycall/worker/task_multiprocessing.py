@@ -3,8 +3,6 @@
 Its modules are patched on import, so tasks that do not use them pay nothing.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import pickle

@@ -4,8 +4,6 @@ A call that has touched no file costs one look at a shared byte. After any other
 has read, and applies what it has written. That happens before its result is sent, but the next call may be running.
 """
 
-from __future__ import annotations
-
 import contextlib
 import mmap
 import os

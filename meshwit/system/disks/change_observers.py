@@ -1,7 +1,5 @@
 """Chooses how watchdog learns of the changes in a folder: by the system's notifications, including those of losses."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from typing import Any, Final, cast

@@ -4,8 +4,6 @@ On Windows, `os.open` defaults to text mode. That mode translates line ends and 
 file is opened for reading and writing, it even cuts off a final 0x1A, before anything is read or written.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

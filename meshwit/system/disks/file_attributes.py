@@ -1,7 +1,5 @@
 """What a file has besides its content, mode and times: extended attributes, flags and a creation date."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat
@@ -46,7 +44,7 @@ def has_marks(file: Path) -> bool:
     """Whether a file has flags or extended attributes that a person may have set."""
     try:
         return bool(read_flags(file.stat()) or _read_marks(file))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

@@ -1,7 +1,5 @@
 """Makes files and their names survive a power cut."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools
@@ -11,12 +9,12 @@ import stat
 import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit.lazy import lazy_module
 from meshwit.system.disks.descriptors import open_descriptor
 
-AnyPath: TypeAlias = Path | bytes
+type AnyPath = Path | bytes
 _ctypes, _fcntl = lazy_module("ctypes"), lazy_module("fcntl")
 MODE_FOR_SYNC: Final = stat.S_IWUSR if sys.platform == "win32" else stat.S_IRUSR
 """A file without this permission cannot be opened for syncing."""

@@ -3,8 +3,6 @@
 On Windows, `os.lstat` opens the file, which some disks record as an access. Those of Wine do.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """Finds the mode that new files get from the default access control list of a folder, as in a group's project."""
 
-from __future__ import annotations
-
 import os
 import struct
 import sys
@@ -20,7 +18,7 @@ def read_default_mode(folder: Path | bytes) -> int | None:
         # The attribute holds a version, and then a tag, permissions and an id for each entry; see also acl(5).
         entries: dict[int, int] = dict(struct.iter_unpack("<HH4x", os.getxattr(folder, DEFAULT_ACL)[4:]))
         return entries[_ACL_OWNER] << 6 | entries.get(_ACL_MASK, entries[_ACL_GROUP]) << 3 | entries[_ACL_OTHERS]
-    except (OSError, KeyError, struct.error):
+    except OSError, KeyError, struct.error:
         return None
 
 

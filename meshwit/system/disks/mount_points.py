@@ -1,7 +1,5 @@
 """Distinguishes a folder on a drive from the empty mount point that remains while the drive is absent."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Operations on descriptors that differ between systems."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -4,8 +4,6 @@ On macOS and Windows, the tags, access control list and creation date belong to 
 them. On Linux, `copy_ownership` covers all that can be carried over.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import sys

@@ -5,8 +5,6 @@ A thread that is killed while it holds the lock of the heap stops its whole proc
 out pipes, and never kills a thread.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import struct

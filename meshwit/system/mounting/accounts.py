@@ -1,7 +1,5 @@
 """Describes this process's account for other devices, if only a directory service such as LDAP knows it."""
 
-from __future__ import annotations
-
 import contextlib
 import grp
 import os

@@ -1,7 +1,5 @@
 """What a view takes from the Linux device that it is on: kernel interfaces, services, GPU drivers and the processor."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

@@ -1,7 +1,5 @@
 """Takes the locks that a task has or may have taken in its view, on the caller's own files."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Moves a process that was forked within one view into a view of its own, without starting another program."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import socket

@@ -1,7 +1,5 @@
 """The kernel's FUSE protocol, version 7.38, as <linux/fuse.h> defines it. No wheel offers it without libfuse."""
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import errno

@@ -1,7 +1,5 @@
 """Answers the system calls that the launcher's filter holds back; see seccomp_unotify(2)."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

@@ -26,8 +26,6 @@ It obeys the process at the other end of a socket, which serves the mount:
 Any of them may be answered by ("failed", errno, what).
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

@@ -1,7 +1,5 @@
 """The serving process's end of a `launcher`, and whether this device can have one."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Notices when a program in a view connects to `localhost`, by which its caller meant another device."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import os

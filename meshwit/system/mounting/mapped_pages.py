@@ -1,7 +1,5 @@
 """Finds the parts of its program and libraries that this process has touched; see proc_pid_pagemap(5)."""
 
-from __future__ import annotations
-
 import contextlib
 import mmap
 import re

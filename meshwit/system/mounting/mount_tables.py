@@ -4,8 +4,6 @@ It compares what each path leads to, and not the namespaces, since many of those
 `/proc/PID/mountinfo` (see proc(5)), which is readable from within a user namespace too, unlike `/proc/PID/root`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os
@@ -85,7 +83,7 @@ def find_other_files(pid: int, root: str, local_paths: Sequence[bytes] = ()) -> 
         # The tables are read one after the other, so a mount in between would look like a difference.
         first = set(_list_differences(pid, local_paths))
         return min(first.intersection(_list_differences(pid, local_paths)), default=b"") if first else b""
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return b""
 
 

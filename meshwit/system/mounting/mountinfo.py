@@ -1,7 +1,5 @@
 """Parses `/proc/PID/mountinfo`; see proc_pid_mountinfo(5)."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

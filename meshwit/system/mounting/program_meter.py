@@ -5,8 +5,6 @@ processes, so a thread looks at random moments whether anything is runnable. If 
 server is, the program waits for a timer, the network or a disk, as it would without a view.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random
@@ -121,7 +119,7 @@ def _is_asleep(run: _Run) -> bool:
     try:
         first = _list_sleepers(run)
         return len(first) > len(run.servers) and first == _list_sleepers(run)
-    except (FileNotFoundError, ProcessLookupError):  # a thread has just ended
+    except FileNotFoundError, ProcessLookupError:  # a thread has just ended
         return False
     except OSError:  # nothing is known, so nothing is charged to meshwit
         return True

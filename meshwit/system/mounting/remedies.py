@@ -1,7 +1,5 @@
 """The one step that gives a Linux device the file view, for `meshwit up` and `meshwit doctor` alike."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -1,9 +1,8 @@
 """Describes the requests of a mount for the debug log."""
 
-from __future__ import annotations
-
 import inspect
 import sys
+from annotationlib import Format
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
@@ -26,7 +25,7 @@ def log_requests(files: FuseFilesystem, locate: Callable[[int], bytes], log: Cal
         return repr(locate(value)) if name in _NODES else f"{name}={value!r}"
 
     def wrap(method: Callable[..., Any]) -> Callable[..., Any]:
-        signature = inspect.signature(method)
+        signature = inspect.signature(method, annotation_format=Format.STRING)
 
         def logged(*arguments: Any, **named: Any) -> Any:
             bound = signature.bind(*arguments, **named).arguments

@@ -1,7 +1,5 @@
 """Estimates what the dynamic loader reads to start a 64-bit ELF program, without running anything."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os
@@ -37,7 +35,7 @@ def list_loaded_parts(
         known.add(path)
         try:
             image = _parse(path)
-        except (OSError, ValueError, OverflowError, struct.error, StopIteration):
+        except OSError, ValueError, OverflowError, struct.error, StopIteration:
             continue
         yield path, image.ranges
         folders = _list_folders(path, image, library_path)

@@ -1,7 +1,5 @@
 """Inspects a thread that waits for the answer to a FUSE request, through `/proc`. Functions raise OSError."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys
@@ -74,7 +72,7 @@ def is_failing(thread: int) -> bool:
             return False
         fields = _read(thread, "stat", 4096).rpartition(b")")[2].split()
         return bool(int(fields[_FLAGS_FIELD]) & _PF_SIGNALED or int(fields[_EXIT_CODE_FIELD]))
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return True
 
 

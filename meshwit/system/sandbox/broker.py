@@ -5,8 +5,6 @@ where it is, and changes it through that descriptor, so swapping the path meanwh
 are plain numbers are checked and then left to the kernel.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

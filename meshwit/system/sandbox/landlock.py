@@ -1,7 +1,5 @@
 """Restricts this process's access to files with Landlock, which needs no user namespace; see landlock(7)."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

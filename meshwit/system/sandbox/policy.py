@@ -1,7 +1,5 @@
 """What a sandbox may use."""
 
-from __future__ import annotations
-
 import enum
 import glob
 import os

@@ -5,8 +5,6 @@ them are those for mounts, namespaces, tracing, key rings, System V IPC, io_urin
 the warden cannot see or that grow at once: `memfd_create` and `fallocate`.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -1,7 +1,5 @@
 """The mechanisms that confine a command, called tiers, and the command lines that start them."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -5,8 +5,6 @@ the warden kills all its processes and removes its folder. So nothing survives e
 is the command's, or an `Exceeded`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import queue

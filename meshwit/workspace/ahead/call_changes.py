@@ -5,8 +5,6 @@ repeat makes the same changes, they are not applied again, which matters for app
 value that counts may refer to them.
 """
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from collections.abc import Set

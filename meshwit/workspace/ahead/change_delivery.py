@@ -4,8 +4,6 @@ A file is replaced or deleted only if it is as the job knew it, and no newer job
 the job's version beside it, where the job's later changes go too.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

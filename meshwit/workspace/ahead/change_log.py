@@ -3,8 +3,6 @@
 So whoever is killed, the log says exactly which runs the folder has, and none is applied twice.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

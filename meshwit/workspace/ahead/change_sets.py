@@ -3,8 +3,6 @@
 Paths are relative to the folder, or absolute outside it.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import shutil

@@ -1,7 +1,5 @@
 """Adds the files of a running training to its job's change log, from which another device can restart it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """What a leader is given to work on a folder that was sent ahead."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple

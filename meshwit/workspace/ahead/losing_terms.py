@@ -4,8 +4,6 @@ Such files are named instead of deleted: the user may have seen and used them, a
 input that the losing leader has moved.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 

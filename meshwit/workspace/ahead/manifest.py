@@ -3,8 +3,6 @@
 Every folder of a manifest lists all its names. What is not sent is `OMITTED`, so no path is wrongly taken for absent.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

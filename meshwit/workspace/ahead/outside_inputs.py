@@ -1,7 +1,5 @@
 """Finds the inputs that a job names outside its folder. Only a standby with a file view can use them."""
 
-from __future__ import annotations
-
 import glob
 import itertools
 import os

@@ -3,8 +3,6 @@
 Folders are listed too. Their names prove to a view that a file is absent, wherever a shell or the loader looks for it.
 """
 
-from __future__ import annotations
-
 import glob
 import itertools
 import mmap
@@ -89,7 +87,7 @@ def list_mentioned_libraries(module: bytes) -> list[bytes]:
     try:
         is_module = module.endswith(b".so") and b"-packages/" in module
         return _find_mentioned(module, os.stat(module).st_mtime_ns) if is_module else []
-    except (OSError, ValueError):  # an empty file cannot be mapped
+    except OSError, ValueError:  # an empty file cannot be mapped
         return []
 
 

@@ -1,7 +1,5 @@
 """Translates the absolute paths that a task has seen in a view into those of a stand-in, and back. Core."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from meshwit.workspace.entries import Entries

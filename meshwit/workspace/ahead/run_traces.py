@@ -3,8 +3,6 @@
 Each entry is a letter, a path and a NUL byte.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshwit.workspace.input_trace import InputTrace

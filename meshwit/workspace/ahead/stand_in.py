@@ -1,7 +1,5 @@
 """The folder in which a standby continues a job. What was not sent is an empty file or folder that nobody may use."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

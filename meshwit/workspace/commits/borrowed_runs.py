@@ -4,8 +4,6 @@ A lender is judged only by its output and by the data in the job's folder. So no
 replies are released only after some of the same runs have counted on the members, which shows how the job uses files.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable, Container
 

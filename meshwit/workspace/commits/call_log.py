@@ -7,8 +7,6 @@ describes it as it was before the job, however calls overlap. `call_reversal` tu
 The log is not synced: after a power cut, such files are no safer than without meshwit. Each entry is a line of JSON.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import os
@@ -16,7 +14,7 @@ import stat
 import zlib
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -58,7 +56,7 @@ def read_state(file: str | Path) -> FileState | None:
     """Return the state of a path; None if nothing has that name. Raises OSError."""
     try:
         status = os.lstat(file)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     if stat.S_ISDIR(status.st_mode):
         return FileState(status.st_mode)
@@ -142,7 +140,7 @@ class Reversed(msgspec.Struct, frozen=True, array_like=True, tag=4):
     paths: list[bytes]
 
 
-LogEntry: TypeAlias = Before | After | Vanished | Unobserved | Reversed
+type LogEntry = Before | After | Vanished | Unobserved | Reversed
 
 
 class CallLog:
@@ -183,6 +181,6 @@ class CallLog:
             for line in filter(bytes.strip, lines):
                 try:
                     entries.append(decoder.decode(line))
-                except (msgspec.MsgspecError, UnicodeDecodeError):
+                except msgspec.MsgspecError, UnicodeDecodeError:
                     is_intact = False
         return entries, is_intact

@@ -5,8 +5,6 @@ content is in a copy, or still in the same file, which calls have only renamed o
 than that entry are reversed first. They may fail for a file that local calls wrote too, which then does not matter.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

@@ -4,8 +4,6 @@ It looks up what `commits.validation` needs, stages the new contents, and turns 
 transaction. The changes may come from a device that is not trusted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Reverses all transactions of a job, and accounts for every change that stays."""
 
-from __future__ import annotations
-
 import heapq
 import os
 import time

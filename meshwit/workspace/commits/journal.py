@@ -12,8 +12,6 @@ changes to names, as journalling file systems do. There are two kinds of transac
   never happens, recovery compares the files with the checksums in the record, and reverses it if one is damaged.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import hashlib
@@ -132,7 +130,7 @@ class FolderJournal:
         """Return an existing journal; see `has_header`. Raises ValueError if it is of a later release."""
         try:
             header = msgspec.msgpack.decode((path / "job").read_bytes(), type=JournalHeader)
-        except (msgspec.MsgspecError, UnicodeDecodeError):
+        except msgspec.MsgspecError, UnicodeDecodeError:
             header = JournalHeader(path.stem, "", b"", os.fsencode(path / "kept"))
         if header.format > FORMAT:
             raise ValueError(f"{path} was written by a later version of meshwit")

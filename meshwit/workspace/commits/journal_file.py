@@ -4,8 +4,6 @@ A record is a phase byte, a length, a checksum and the `Transaction`. The phase 
 a full disk.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import errno

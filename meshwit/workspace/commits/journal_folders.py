@@ -4,8 +4,6 @@ A peer, the processes that it starts and the user's commands must agree on these
 differ. So a peer notes its choice in its home, and every process that uses this home follows the note.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

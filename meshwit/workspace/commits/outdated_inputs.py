@@ -6,8 +6,6 @@ without meshwit. There are two exceptions: it may have relied on a lock, which a
 programs, or the edit came before its start.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import threading
@@ -118,7 +116,7 @@ def find_version(path: bytes) -> FileStatus | None:
     """Return as much of the current status of an absolute path as validation needs."""
     try:
         found = read_current_status(path)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     times = found.st_mtime_ns, found.st_ctime_ns
     return FileStatus(found.st_mode, found.st_size, *times, inode=found.st_ino, names=found.st_nlink)
@@ -127,5 +125,5 @@ def find_version(path: bytes) -> FileStatus | None:
 def _list_names(path: bytes) -> list[bytes]:
     try:
         return [name for name in os.listdir(path) if not is_internal_name(name)]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []

@@ -7,8 +7,6 @@ A journal only grows. So the merged record is appended, and the two that it stan
 an interruption between those steps, `undo` restores the original all the same, since it begins with the last record.
 """
 
-from __future__ import annotations
-
 import os
 import zlib
 from pathlib import Path

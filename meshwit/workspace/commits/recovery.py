@@ -1,7 +1,5 @@
 """Reverses a half-applied transaction as soon as its process is killed. As a program, it takes the lock file."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -4,8 +4,6 @@ Each repeat either sends more files or moves to a safer `RunPlace`, and the last
 ends. What several runs needed is given to later ones from the start, so that a job is not computed twice.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence

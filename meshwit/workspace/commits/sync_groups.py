@@ -7,8 +7,6 @@ that nobody has locked shows that its process was killed or lost power, and says
 A marker is named `JOURNAL.OFFSET-RANDOM`, or `JOURNAL.undo-RANDOM`. It lists the folders in which files were staged.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import os
@@ -44,7 +42,7 @@ class GroupMarker(NamedTuple):
             with self.path.open("r+b", 0) as file:
                 # Its owner may have finished and removed it between the `open` and the lock.
                 return SYSTEM.try_lock(file.fileno()) and self.path.exists()
-        except (FileNotFoundError, PermissionError):  # Windows refuses to open a file that is being removed
+        except FileNotFoundError, PermissionError:  # Windows refuses to open a file that is being removed
             return False
 
     def list_staging_folders(self) -> list[bytes]:

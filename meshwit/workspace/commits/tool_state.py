@@ -5,8 +5,6 @@ Files that belong together are left out together: a database and its journals, b
 folder and what is below it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Set
 

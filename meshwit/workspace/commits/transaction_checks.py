@@ -4,8 +4,6 @@ The user may have worked in the folder since. So a file counts as damaged only i
 transaction gave it, which an edit would have changed.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Turns the verdict on an attempt into a transaction, and stages its new contents with their modes and times."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -13,8 +13,6 @@ Since the spare names are unique, the folder itself shows which steps of a phase
 whatever has been edited since. Two phases also make swaps, and renames that change only case, work on every disk.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

@@ -1,7 +1,5 @@
 """Lists the jobs that can be undone, and limits what is kept for that."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

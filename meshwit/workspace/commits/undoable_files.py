@@ -4,8 +4,6 @@ Renders and scripts change files this way. Unlike the attempts that a `Destinati
 validation. Their jobs take a written file for done, so its content is always synced before it gets its name.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

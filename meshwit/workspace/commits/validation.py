@@ -9,8 +9,6 @@ all versions. A copy does not show whether a run would have read a file that did
 is therefore a conflict, and its repeat reveals how the job uses that file. A view shows all that; see `observations`.
 """
 
-from __future__ import annotations
-
 import enum
 import glob
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence, Set

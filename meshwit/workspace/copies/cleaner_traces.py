@@ -4,8 +4,6 @@ A copy invites such cleaners: its files have their original modification times, 
 avoid the folders that systems clean. But a cluster may offer no other disk, and people install cleaners of their own.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Compares a copy with its state before a run, and describes what the run read, missed and changed."""
 
-from __future__ import annotations
-
 import bisect
 import codecs
 import contextlib

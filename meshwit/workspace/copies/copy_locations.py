@@ -4,8 +4,6 @@ The copy of the job's folder has its real depth below a folder that stands for t
 outside the job's folder therefore have a place too. Each further drive of Windows gets a root beside the first.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

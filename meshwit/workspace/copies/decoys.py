@@ -7,8 +7,6 @@ A **hollow folder** is empty, and its times show whether a run listed it or wrot
 looked for a name inside, so such a device first asks for the names in all folders; see `Completeness`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

@@ -4,8 +4,6 @@ The copy is kept between runs, so only differences are written. Hard links to th
 discarded attempt could write through them, and SQLite corrupts a database that has two names.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
@@ -484,11 +482,11 @@ class Workspace:
         elif not self._make_placeholder(path, file, wanted):
             try:
                 entry, digest = self._copy_original(path, file, is_named=not wanted.is_file)
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 if self._source and _is_listed(_locate_original(self._source, path)):
                     raise  # Windows reports it like this if a path is too long
                 return
-            except (PermissionError, IsADirectoryError):
+            except PermissionError, IsADirectoryError:
                 entry, is_guard = PathEntry(EntryKind.OMITTED), True
         if is_guard:
             self._guards += 1

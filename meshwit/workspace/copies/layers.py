@@ -4,8 +4,6 @@ Whatever many runs share is read once, into a **layer**: a blob that each device
 layer, and so is each named folder and pattern. Single files are read for each run.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import ChainMap
 from collections.abc import Iterator, Mapping, Sequence

@@ -6,8 +6,6 @@ withdraw them, since the next one starts before it has the reply. So the worker 
 A request has the `revision` of its job. A miss outdates that revision here, and `RepeatPolicy` begins the next.
 """
 
-from __future__ import annotations
-
 
 class OutdatedRequests:
     """The latest revision in which a run of this worker process has missed files."""

@@ -4,8 +4,6 @@ Only what is named is sent. The folders on the way to it are listed, so that a r
 files beside a named path get placeholders, and everything else gets a guard.
 """
 
-from __future__ import annotations
-
 import bisect
 import contextlib
 import glob
@@ -86,7 +84,7 @@ class OutsideListing:
                 continue
             try:
                 status = file.lstat()
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 return None
             path = name_outside(file)
             if not is_inside and file.name and listed_spelling(file.parent, name := os.fsencode(file.name)) != name:
@@ -201,7 +199,7 @@ class OutsideListing:
         """A folder that cannot be listed is no obstacle, since the run could not list it either."""
         try:
             return [name for name in os.listdir(self._locate(folder)) if _is_shown(name)]
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return []
 
     def _shorten(self, full: str) -> str:

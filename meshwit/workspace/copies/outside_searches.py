@@ -5,8 +5,6 @@ be listed, and a search from above ends there. Administrators and programs on Wi
 list a hollow folder beside the copy, which no run has a reason to visit.
 """
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Reads the files that runs get from outside the caller's folder into `layers`. `outside_listing` chooses them."""
 
-from __future__ import annotations
-
 import glob
 import os
 import posixpath
@@ -82,7 +80,7 @@ class OutsideSnapshot:
         for path in (*paths, *siblings, *appended):
             try:
                 found[path] = locate(self._folder, path).lstat()
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 files[os.fsencode(path)] = ABSENT_ENTRY
         folders = {path for path, status in found.items() if stat.S_ISDIR(status.st_mode)}
         packer = self._inside.make_packer()

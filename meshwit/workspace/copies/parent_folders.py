@@ -5,13 +5,11 @@ real paths, so they get guards instead. On the owner's other devices all entries
 or guards do not work, `decoys` take their place. Windows lets few users link a file, so small ones are copied there.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from meshwit.system.disks.file_times import read_times
 from meshwit.system.file_copies import link_to
@@ -28,7 +26,7 @@ COPIED_FILES_MAX: Final = 100
 """Enough for the settings of a project, which come first since the nearest parent does."""
 _REPOSITORIES: Final = (b".git", b".hg", b".svn")
 
-Lineage: TypeAlias = list[tuple[bytes, list[bytes]]]
+Lineage = list[tuple[bytes, list[bytes]]]
 """From the root to the folder: the name of each step, and the other names beside it.
 
 For other devices, a folder is listed a second time with a final `/`. Earlier releases skip that as an invalid name.

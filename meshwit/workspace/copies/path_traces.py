@@ -1,7 +1,5 @@
 """Finds paths in the contents of files, where they show that a run has depended on how a path is spelled."""
 
-from __future__ import annotations
-
 import bz2
 import contextlib
 import gzip

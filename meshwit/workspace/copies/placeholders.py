@@ -10,8 +10,6 @@ listed, and for a file where there are no leases.
 Where neither works, a copy uses `decoys`. So do sandboxes, which have no leases, and where false content is harmless.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

@@ -1,7 +1,5 @@
 """Reads the files that runs get from the caller's folder into `layers`."""
 
-from __future__ import annotations
-
 import bisect
 import contextlib
 import glob
@@ -106,7 +104,7 @@ class FolderSnapshot:
         for path, status in self.survey.sent.items():
             try:
                 entry = self.describe_path(path, status, packer)
-            except (OSError, NotPortableError):
+            except OSError, NotPortableError:
                 entry = PathEntry(EntryKind.OMITTED)
             is_partial = path in self.survey.partial and entry.kind is not EntryKind.OMITTED
             entries[os.fsencode(path)] = msgspec.structs.replace(entry, is_partial=True) if is_partial else entry
@@ -221,7 +219,7 @@ class FolderSnapshot:
         for part in (*map(os.fsdecode, parents(os.fsencode(path))), path):
             try:
                 status = os.lstat(os.path.join(self._folder, part))
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 return False
             if stat.S_ISLNK(status.st_mode):
                 ancestors[part] = status
@@ -248,7 +246,7 @@ class FolderSnapshot:
     def _list_names(self, folder: str) -> list[str]:
         try:
             return sorted(os.listdir(self._folder / folder))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return []
 
     def _read_layer(self, pattern: str) -> Layer | str:

@@ -1,7 +1,5 @@
 """Describes whether a device offers file views, and whether a job wants them. It imports quickly on every system."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Validates and applies, on the caller's device, what a Python call has done in a view on another one."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

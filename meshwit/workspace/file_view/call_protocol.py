@@ -1,7 +1,5 @@
 """What a peer, a worker process in a view, and the server of that view exchange."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import msgspec

@@ -14,8 +14,6 @@ unmounted, and to obey `pycall.worker.viewed_calls` or the template:
     ("commit",)                                         -> ("committed", the `_outline` of each fault by position)
 """
 
-from __future__ import annotations
-
 import contextlib
 import mmap
 import os

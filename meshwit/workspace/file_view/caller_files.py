@@ -1,7 +1,5 @@
 """Reads the caller's files, on its own device: for a view there, and for its peer to serve."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat
@@ -77,7 +75,7 @@ class CallerFiles:
             found = read_current_status(path)
             is_link = stat.S_ISLNK(found.st_mode)
             target = os.readlink(path) if is_link else b""
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         attributes = [] if is_link else _list_attributes(path)
         return FileStatus(
@@ -126,7 +124,7 @@ class CallerFiles:
         try:
             # The name may stand for a link or a pipe by now, and opening a pipe would block.
             descriptor = open_descriptor(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             raise describe_change(path) from None
         try:
             data = os.pread(descriptor, size, offset) if stat.S_ISREG(status.mode) else b""

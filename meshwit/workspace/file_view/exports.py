@@ -3,8 +3,6 @@
 Such a device may already run any code as the caller. The limits keep secrets out of its cache.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

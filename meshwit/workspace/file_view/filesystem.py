@@ -1,7 +1,5 @@
 """Performs the kernel's requests on a `WriteLayer`, with the caller's permissions, and notes what each depends on."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import os

@@ -4,8 +4,6 @@ An ordinary program keeps its version of an open file when someone replaces that
 loses the version. Fetching at the moment of opening closes that gap for small files and for tool state.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final

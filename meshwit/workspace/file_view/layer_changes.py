@@ -1,7 +1,5 @@
 """Turns a `WriteLayer` into the changes that the caller's device applies."""
 
-from __future__ import annotations
-
 import stat
 import sys
 import time

@@ -8,8 +8,6 @@ a module that it has found. A script's own listing cannot continue like that, be
 the folder again first. Every listing that does not fit counts with all its names.
 """
 
-from __future__ import annotations
-
 import enum
 import posixpath
 import re

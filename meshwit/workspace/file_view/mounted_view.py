@@ -1,7 +1,5 @@
 """Mounts a view, which serves one task at a time. It outlasts them, so that the kernel keeps the pages of files."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

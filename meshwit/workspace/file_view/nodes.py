@@ -1,7 +1,5 @@
 """The files and folders that the kernel knows of a view, and the contents that a task has written."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

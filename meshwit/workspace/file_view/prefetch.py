@@ -5,8 +5,6 @@ package at a time, when a view enters the package, since a task may need only a 
 such evidence, the headers of a program name its libraries, and a few files or folders of one kind predict the others.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -5,8 +5,6 @@ Serving that folder would slow down all programs whose processes share memory. S
 a name of the caller's there, or leaves a file behind.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Final

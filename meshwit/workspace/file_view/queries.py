@@ -1,10 +1,8 @@
 """What a view asks the caller's device. Paths are absolute."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -234,7 +232,7 @@ class ReportStall(msgspec.Struct, frozen=True, tag=12):
     is_startup: bool
 
 
-ViewQuery: TypeAlias = (
+type ViewQuery = (
     DescribeCaller
     | ExaminePaths
     | ListNames

@@ -4,8 +4,6 @@ A task keeps the state that it first found, as long as that works. If it waits f
 that is gone, it catches up with all of the caller's files. Validation then decides whether the difference matters.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

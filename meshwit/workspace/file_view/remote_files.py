@@ -5,8 +5,6 @@ tasks keep using, and a folder in which it looks up many names is fetched whole.
 query with the rest of their batch; see `batches`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket
@@ -100,7 +98,7 @@ class PeerLink:
                 answer = msgspec.msgpack.decode(
                     answers.read(int.from_bytes(answers.read(4), "little")), type=ViewAnswer
                 )
-            except (OSError, msgspec.MsgspecError):
+            except OSError, msgspec.MsgspecError:
                 raise self._describe_loss() from None
         self.wants_stalls = answer.wants_stalls
         if answer.fault:

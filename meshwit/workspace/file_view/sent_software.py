@@ -1,7 +1,5 @@
 """The caller's software while the caller is away: collects its files, and serves it from a stand-in."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -4,8 +4,6 @@ The leader alone decides what follows. It may answer that the task starts again 
 then ends the attempt with the fault `RECALLED`.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Lists the paths that a job's first runs use, as they use them, so that those can be sent ahead too."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from typing import TYPE_CHECKING, Final

@@ -4,8 +4,6 @@ The kernel keeps only pages between tasks. Within a task it caches no attributes
 user's files, so each test for a file and each `stat` is a request.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

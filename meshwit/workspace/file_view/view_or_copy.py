@@ -8,8 +8,6 @@ A Python call's copy is filled on demand, by `pycall.worker.folder_mirror`. The 
    programs, and `peer.worker.file_view_fallback` for Python calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE

@@ -1,7 +1,5 @@
 """The environment variables of a task that runs the caller's software on another device."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """The tree that a task sees: the caller's files, with the task's own changes laid over them."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import os

@@ -348,7 +348,7 @@ class Metre:
     pass
 
 
-def name_hint(unit: "Metre" = None):
+def name_hint(unit: Metre = None):
     return typing.get_type_hints(name_hint)["unit"].__name__
 
 

@@ -1,7 +1,5 @@
 """Peers that transfer blobs in virtual time: the cores, links with latency, an uplink of its own for each peer."""
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import random

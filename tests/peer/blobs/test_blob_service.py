@@ -1,7 +1,5 @@
 """Blobs between services on one loop, with real stores; and what the store keeps."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """The transfer of blobs in virtual time: how little the first holder uploads, and what goes wrong."""
 
-from __future__ import annotations
-
 import random
 
 import msgspec

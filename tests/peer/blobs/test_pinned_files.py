@@ -1,7 +1,5 @@
 """Files that stored jobs refer to outlast a cache that is emptied, and go with the jobs."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """Ways of a page into the control API: a code that works once, a token, tickets for single addresses."""
 
-from __future__ import annotations
-
 import json
 from http.client import HTTPConnection
 

@@ -1,7 +1,5 @@
 """The word that `meshwit run` leaves with the peer of this device: heard if there is one, never in the way."""
 
-from __future__ import annotations
-
 import os
 import socket
 

@@ -1,7 +1,5 @@
 """The description of the control API: valid OpenAPI, with every route, and what it says of answers is so."""
 
-from __future__ import annotations
-
 import json
 import os
 import urllib.request

@@ -1,7 +1,5 @@
 """Attaching to jobs over the control API: following, controlling, and reattaching when their peer stops."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit import events

@@ -1,7 +1,5 @@
 """Whoever is not the owner gets nothing from the control API, and cannot keep the owner out: real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

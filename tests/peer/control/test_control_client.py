@@ -1,7 +1,5 @@
 """The client and the server of the control API, talking to each other."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Jobs whose script and parameters a person types on the page: checked, planned, started, and started again."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

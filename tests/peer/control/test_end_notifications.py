@@ -1,7 +1,5 @@
 """The owner is notified once of a job's end, even across a restart of the peer."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Jobs over the control API: the real client and the real server around a fake peer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

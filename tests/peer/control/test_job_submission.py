@@ -1,7 +1,5 @@
 """What the command line and Python ask of a running peer about jobs, over the real control API."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

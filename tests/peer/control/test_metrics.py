@@ -1,7 +1,5 @@
 """Figures for Prometheus: known ones only, whatever the names of devices and jobs are."""
 
-from __future__ import annotations
-
 import re
 
 from meshwit.peer.control.metrics import format_metrics

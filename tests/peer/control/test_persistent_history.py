@@ -1,7 +1,5 @@
 """A job's history remains available after it ends and its leader restarts."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Files of results as a browser gets them: small pictures, and nothing that could run."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`meshwit.run` where a peer runs on the device: that peer leads the job, over the real control API."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Links to the page for other people: what each allows, over TLS, and how it is taken back."""
 
-from __future__ import annotations
-
 import hashlib
 
 import pytest

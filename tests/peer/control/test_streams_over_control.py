@@ -1,7 +1,5 @@
 """Streams over the control socket: the real client, the real server and a real engine with worker processes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from pathlib import Path

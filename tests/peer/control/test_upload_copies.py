@@ -1,7 +1,5 @@
 """A job's copy of an upload lasts as long as the job is listed, and then only with what the job wrote."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """The WebSocket of commands, against the server of another implementation."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """What a webhook on this device receives at the end of a job, and what is logged when it does not accept it."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

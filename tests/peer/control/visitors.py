@@ -1,7 +1,5 @@
 """Requests as a browser on another device makes them, through a shared link."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import ssl

@@ -1,7 +1,5 @@
 """Activities for the tests of worker processes; ``load`` maps names to them. Imported inside workers."""
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import ctypes

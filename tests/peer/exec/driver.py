@@ -1,7 +1,5 @@
 """Drives a pool in tests: one call, all outcomes."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sys

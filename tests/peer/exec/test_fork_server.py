@@ -1,7 +1,5 @@
 """A forked worker process behaves like one that was started afresh."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

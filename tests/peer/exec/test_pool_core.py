@@ -1,7 +1,5 @@
 """The pool's decisions, as dialogues: what happens, and what is then to be done."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

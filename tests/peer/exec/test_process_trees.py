@@ -1,7 +1,5 @@
 """Memory of process trees: the list that Linux keeps and the search of other systems find the same processes."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

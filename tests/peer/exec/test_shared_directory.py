@@ -1,7 +1,5 @@
 """Directories of running processes: nothing removes them but the end of their process."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Segments. Windows, which refuses to remove mapped files, was never run: its refusals are played."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

@@ -1,7 +1,5 @@
 """What a worker process makes of a step's program."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """Worker processes as they are: real ones, that die, hang, print and hoard."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Fixture for job leaders without peers or processes: a test says what happens, and checks the effects."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

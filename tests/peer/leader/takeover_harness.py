@@ -4,8 +4,6 @@ The records of each leader are cut where a log might end when its peer dies; the
 before the cuts.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import uuid

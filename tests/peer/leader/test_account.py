@@ -1,7 +1,5 @@
 """The account of a job that has ended: who did how much, over all of its Grid steps."""
 
-from __future__ import annotations
-
 from meshwit.peer.leader.progress.explanations import account_of
 from tests.peer.leader.leader_harness import LeaderHarness, grid
 

@@ -1,7 +1,5 @@
 """Estimates of items before they run: the place of their data is known only if it matters."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

@@ -1,8 +1,6 @@
 """Items that must not run twice: they are sent only after that is recorded, and a person decides about those that may
 have run."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A job's calls go to the devices that can run them, although the leader cannot, or no device can run all."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from pathlib import Path

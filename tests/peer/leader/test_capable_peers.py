@@ -1,7 +1,5 @@
 """Peers that meet a requirement, and what the others lack."""
 
-from __future__ import annotations
-
 from meshwit.peer.leader.steps.capable_peers import split_by_capability
 from meshwit.requirements.expressions import parse_requirement
 

@@ -1,7 +1,5 @@
 """Steps and calls that no peer can run fail, and the message says what is lacking."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

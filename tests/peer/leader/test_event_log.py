@@ -1,7 +1,5 @@
 """The event log of a job: numbered over all leaders, bounded, and without progress that is outdated."""
 
-from __future__ import annotations
-
 from meshwit import events
 from meshwit.peer.leader.progress import event_log
 from meshwit.peer.leader.progress.event_log import EventLog

@@ -1,7 +1,5 @@
 """A failure is judged across devices: the item's own, or its device's."""
 
-from __future__ import annotations
-
 from meshwit import events
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.steps.dispatcher import BARRED_S

@@ -1,7 +1,5 @@
 """File results are reported as soon as they are recorded, including those from before a takeover."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

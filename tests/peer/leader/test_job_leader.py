@@ -1,7 +1,5 @@
 """Decisions of the job leader, as dialogues in virtual time."""
 
-from __future__ import annotations
-
 import uuid
 
 import pytest

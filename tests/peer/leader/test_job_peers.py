@@ -1,7 +1,5 @@
 """A job over several peers that come, go, freeze, refuse and fail, as dialogues in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 from leader_harness import GIB, LeaderHarness, grid, peer
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The journal keeps the first result, drops the items of a completed step, and tracks uncertain items."""
 
-from __future__ import annotations
-
 from meshwit.lang.control import Failure
 from meshwit.peer.leader.script.journal import Answer, Journal
 

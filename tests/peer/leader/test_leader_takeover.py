@@ -1,7 +1,5 @@
 """Takeover of a job by another leader: nothing recorded is computed again, and the outcome is the same."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Calls that work on files of the leader's device: one step for all items, like other calls."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.lang.check.checker import compile_script

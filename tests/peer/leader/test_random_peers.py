@@ -1,7 +1,5 @@
 """Under random behaviour of peers a job ends with the right value for every item, and the leader's invariants hold."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from leader_harness import LeaderHarness, grid

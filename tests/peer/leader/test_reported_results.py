@@ -1,7 +1,5 @@
 """Reports of results: what a worker sends is read, and items of an unreadable report count as failed."""
 
-from __future__ import annotations
-
 import array
 
 import pytest

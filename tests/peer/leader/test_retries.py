@@ -1,7 +1,5 @@
 """Retries: failed items are tried again as often as the step says, and given up if another attempt is of no use."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.model.ids import PeerId

@@ -1,7 +1,5 @@
 """Waits of a script end in the order of their times; dropped ones never do."""
 
-from __future__ import annotations
-
 from meshwit.peer.leader.job_leader import ScriptWaits
 
 

@@ -1,7 +1,5 @@
 """Single calls on other devices are reported with the device and with the user's file."""
 
-from __future__ import annotations
-
 from meshwit import events
 from meshwit.files.blob_store import BlobStore
 from tests.peer.leader.leader_harness import LeaderHarness, grid

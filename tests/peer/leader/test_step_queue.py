@@ -1,7 +1,5 @@
 """Steps of parallel branches: as many are open as workers can use, whatever the script asks for at once."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from meshwit.peer.leader.steps.step_queue import OPEN_MIN, OPEN_PER_SLOT

@@ -1,7 +1,5 @@
 """One step: how it takes outcomes, and that each item has exactly one."""
 
-from __future__ import annotations
-
 from meshwit.bench.cores import ALL_CORES
 from meshwit.files.blob_store import BlobStore
 from meshwit.lang import compiled_script as ir

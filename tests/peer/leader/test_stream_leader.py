@@ -1,7 +1,5 @@
 """The stream leader, without peers or processes: items come one after another, outcomes are delivered at once."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

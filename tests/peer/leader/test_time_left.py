@@ -1,7 +1,5 @@
 """The estimate of the time left: its range holds nine times in ten, and narrows as tasks end."""
 
-from __future__ import annotations
-
 import heapq
 import random
 import statistics

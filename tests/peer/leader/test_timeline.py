@@ -1,7 +1,5 @@
 """The timeline of a job: bars as workers report them, cells where there are too many."""
 
-from __future__ import annotations
-
 import math
 import random
 

@@ -1,7 +1,5 @@
 """When a leader asks for more peers, and when it gives up."""
 
-from __future__ import annotations
-
 import itertools
 
 import msgspec

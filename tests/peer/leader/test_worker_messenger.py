@@ -1,8 +1,6 @@
 """Messages to workers: steps are opened in order, captured values are encoded and stored once, and nothing stays after
 the end."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

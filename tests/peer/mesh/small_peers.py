@@ -3,8 +3,6 @@
 Nothing is multicast: these peers and any others on the machine do not see each other.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

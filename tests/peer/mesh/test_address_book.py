@@ -1,7 +1,5 @@
 """The address book remembers where peers were reached, stays within its limits, and survives a damaged file."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Admissions: a waiting device is listed, admitted after an approval, and removed when it disconnects."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The queue of benchmarks, and the record in which peers announce the needs of jobs."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import given

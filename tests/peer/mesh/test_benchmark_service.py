@@ -1,7 +1,5 @@
 """The times at which a peer benchmarks, and its announcements; no benchmark really runs."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """A wrong clock is named on the device that has it, and on no other if there are enough to tell."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.peer.mesh.clock_skew import ClockDifferences

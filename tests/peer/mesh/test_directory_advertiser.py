@@ -1,7 +1,5 @@
 """Records of a peer in the directory: few in a small mesh, all its activities in a wide one."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

@@ -1,7 +1,5 @@
 """Requirements are answered from what members publish."""
 
-from __future__ import annotations
-
 from meshwit.peer.jobs.worker_search.directory_query import find_candidates
 from meshwit.peer.mesh.directory_advertiser import WIDE, offers
 from meshwit.requirements.expressions import parse_requirement

@@ -1,7 +1,5 @@
 """Peers on one network find each other by records that reveal nothing to others; floods are limited."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

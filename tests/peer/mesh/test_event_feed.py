@@ -1,7 +1,5 @@
 """Events reach all watchers from their subscription until the peer ends, or until they fall too far behind."""
 
-from __future__ import annotations
-
 import asyncio
 
 from meshwit.peer.mesh.event_feed import WAITING_MAX, EventFeed

@@ -1,7 +1,5 @@
 """The gossip service feeds the core, performs its effects, and survives any message of others."""
 
-from __future__ import annotations
-
 import os
 import random
 import time

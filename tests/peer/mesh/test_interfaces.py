@@ -1,7 +1,5 @@
 """Selection of interfaces: real ones are used, virtual ones skipped with the reason; configured names override both."""
 
-from __future__ import annotations
-
 import ipaddress
 from typing import NamedTuple
 

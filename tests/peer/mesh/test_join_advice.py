@@ -1,7 +1,5 @@
 """A code is called wrong only if the member that might have shown it could be asked."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.peer.mesh.membership.join_advice import explain_code_failure

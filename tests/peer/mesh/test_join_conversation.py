@@ -1,7 +1,5 @@
 """A joining over a real stream: messages stay in order, deadlines hold, and the stream is always closed."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """A peer announces its load at once if the change affects decisions of others, and not for small changes."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

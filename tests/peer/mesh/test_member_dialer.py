@@ -1,7 +1,5 @@
 """A member that holds needed data is dialled once; few such links exist at a time, and unknown peers are ignored."""
 
-from __future__ import annotations
-
 from meshwit.model.ids import peer_id
 from meshwit.peer.mesh import member_dialer
 from meshwit.peer.mesh.member_dialer import MemberDialer

@@ -1,7 +1,5 @@
 """The `member` record of this device: its capabilities, as far as the system reports them, within one record's size."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.model.signed_records import RECORD_BYTES_MAX

@@ -1,7 +1,5 @@
 """The membership of a running peer: current, saved, and reported to all parts that depend on it."""
 
-from __future__ import annotations
-
 import os
 import time
 

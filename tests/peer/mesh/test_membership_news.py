@@ -1,7 +1,5 @@
 """News of the membership: they reach all over links, secrets reach members only, and malformed ones are dropped."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import msgspec

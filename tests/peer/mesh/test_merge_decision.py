@@ -1,7 +1,5 @@
 """Meshes founded at the same time become one: all peers move in the same direction, and none without a reason."""
 
-from __future__ import annotations
-
 import random
 
 from meshwit.peer.mesh.lan.sightings import Sighting

@@ -1,7 +1,5 @@
 """A device joins or founds a mesh, and asks no member without its owner's permission."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

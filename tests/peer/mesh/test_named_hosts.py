@@ -1,7 +1,5 @@
 """Hosts named with `--peer`: they are always dialled, and keep only a device that is alone from starting."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

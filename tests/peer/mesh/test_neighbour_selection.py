@@ -1,7 +1,5 @@
 """Selection of links: to all peers in a small mesh; in a large one to enough that a few hops reach all."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 

@@ -1,7 +1,5 @@
 """`doctor` names every reason why devices do not see each other, with its remedy."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

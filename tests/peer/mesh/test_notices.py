@@ -1,7 +1,5 @@
 """Faults that only the owner can end: shown once, and standing until they are over."""
 
-from __future__ import annotations
-
 from meshwit.model.ids import PeerId
 from meshwit.peer.mesh.owner_notices import STANDS_S, Notices
 

@@ -1,7 +1,5 @@
 """Peers as people see them: sorted, with shares that add up, whatever the other peers report."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Payloads of peers: a decoded one is safe for terminals and for other programs, or it is rejected."""
 
-from __future__ import annotations
-
 import math
 
 import msgspec

@@ -1,7 +1,5 @@
 """Rates and scores in a mesh of whole peers: each announces its own, and all benchmark what one of them needs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """Rates and rest in the views of peers: from the payloads of records to the texts for people."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """The latest records of peers: decoded once, replaced by newer ones, removed with the peer."""
 
-from __future__ import annotations
-
 import hashlib
 
 import msgspec

@@ -1,7 +1,5 @@
 """State saved from one start to the next; a damaged file loses that state and nothing else."""
 
-from __future__ import annotations
-
 import os
 import stat
 

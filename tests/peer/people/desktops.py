@@ -1,7 +1,5 @@
 """Real desktops without a screen, each with a function that presses a key."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

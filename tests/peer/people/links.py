@@ -1,7 +1,5 @@
 """Shared links of peers that run in the test's event loop. Requests block, so each is made on a thread."""
 
-from __future__ import annotations
-
 import asyncio
 
 from meshwit.client.connection.control_client import find_all

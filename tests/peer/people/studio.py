@@ -1,7 +1,5 @@
 """A mesh of several people on loopback, for tests of roles and the queue."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

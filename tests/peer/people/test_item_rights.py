@@ -1,7 +1,5 @@
 """Who may see and steer items, and drain a device."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.peer.control.api import PeerError

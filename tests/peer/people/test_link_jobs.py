@@ -1,7 +1,5 @@
 """What the jobs and requests of shared links may do in a mesh of real peers, and when links end."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import os

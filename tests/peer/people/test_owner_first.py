@@ -1,7 +1,5 @@
 """A device's limits, and giving way to its owner."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

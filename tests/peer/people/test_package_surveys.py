@@ -1,7 +1,5 @@
 """What `meshwit install` may learn and hold back on the devices of other people."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.peer.control.api import InstallingError

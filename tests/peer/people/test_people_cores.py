@@ -1,7 +1,5 @@
 """The bulletin, role changes, start times, the timetable and usage, without I/O."""
 
-from __future__ import annotations
-
 import itertools
 from datetime import UTC, date, datetime
 

@@ -1,7 +1,5 @@
 """The queue, scheduled jobs and usage among real peers."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """Each refusal of the rights table, against real peers. A device that skips its own check is refused by the others."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.client.device.leaving import leave_mesh

@@ -1,7 +1,5 @@
 """Every route of a real peer, with every kind of credential, against the manual's table of rights."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

@@ -1,7 +1,5 @@
 """A removal holds against the token that admitted the person, or says that it does not."""
 
-from __future__ import annotations
-
 import datetime
 import time
 

@@ -1,7 +1,5 @@
 """The limit on a person's uploads."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 

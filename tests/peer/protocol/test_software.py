@@ -1,7 +1,5 @@
 """Compatible versions of controllers, and the versions that a job needs."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.peer.protocol.package_versions import (

@@ -1,7 +1,5 @@
 """Messages over frames: they arrive unchanged, and impossible frames are refused."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """Activity rates: which are needed, and how they are measured, stored and published."""
 
-from __future__ import annotations
-
 from importlib import metadata
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Benchmarks of activities in real worker processes."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

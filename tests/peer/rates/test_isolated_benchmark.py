@@ -1,7 +1,5 @@
 """Measuring an activity in a process of its own: its result, its failures, its end."""
 
-from __future__ import annotations
-
 import asyncio
 
 import psutil

@@ -1,7 +1,5 @@
 """Lengths of items seen once are known the next time; items that are alike teach nothing."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

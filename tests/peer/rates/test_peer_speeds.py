@@ -1,7 +1,5 @@
 """What is believed of peers' speeds: the best source first, all in one unit, learnt and forgotten."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """Following a job of another peer: it is given up only after all sources were asked."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 

@@ -1,7 +1,5 @@
 """Leader lookup: leaders are published in the directory only if members are not all linked, and found there."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Job outcomes reach another peer unchanged."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.codec import Codec, CodecError

@@ -1,7 +1,5 @@
 """Following a job that another peer leads: real engines, linked in memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from pathlib import Path

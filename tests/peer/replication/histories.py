@@ -1,7 +1,5 @@
 """Small histories for tests: logs of the leaders a, b, c…, written as strings with a word for each record."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from meshwit.model.ids import PeerId, peer_id

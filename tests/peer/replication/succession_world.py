@@ -1,8 +1,6 @@
 """Cores of `Leadership` that exchange messages, on links that deliver at once or not at all; disks that count
 records."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Blobs of stored jobs stay on the device as long as the jobs do, and no longer."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.files.blob_store import BlobStore

@@ -1,7 +1,5 @@
 """The table of failover states: illegal own events raise with the events before them, those of peers change nothing."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshwit.model.ids import PeerId

@@ -1,7 +1,5 @@
 """The job store returns data as it was written, or nothing, whatever damage its file has."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -1,7 +1,5 @@
 """Peers that were apart or restarted agree on a job again: on its latest leader and its outcome."""
 
-from __future__ import annotations
-
 import pytest
 from succession_world import World
 

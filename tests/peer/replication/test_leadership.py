@@ -1,8 +1,6 @@
 """Leadership of a job: standbys are appointed and kept up to date, take over by rank, and of two leaders one
 remains."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

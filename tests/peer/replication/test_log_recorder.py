@@ -1,7 +1,5 @@
 """A leader's log is written completely once a disk that was full has room."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

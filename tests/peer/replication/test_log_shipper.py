@@ -1,7 +1,5 @@
 """Records go to a peer in order and within the limit of bytes under way, from memory or from disk."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from functools import partial

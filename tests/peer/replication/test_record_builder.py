@@ -1,7 +1,5 @@
 """Log writer: few records hold many results, messages carry them unchanged, and workers hear which are durable."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

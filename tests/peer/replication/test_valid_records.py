@@ -1,7 +1,5 @@
 """History of a job: it depends only on the records held, and only records that rest on the same answers count."""
 
-from __future__ import annotations
-
 import random
 
 import msgspec

@@ -1,7 +1,5 @@
 """Drives the scheduler of a Grid step: peers join, run their batches, and the test inspects the assignments."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshwit.model.ids import PeerId

@@ -1,7 +1,5 @@
 """Items run where their data is stored, unless moving it costs less than waiting."""
 
-from __future__ import annotations
-
 import random
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The scheduler of a Grid step, by stories and at random: nothing is lost, nothing runs without need."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

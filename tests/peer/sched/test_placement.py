@@ -1,7 +1,5 @@
 """Jobs in virtual time, on devices that need a while to start and whose data must travel."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

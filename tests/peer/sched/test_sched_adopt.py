@@ -1,7 +1,5 @@
 """What peers hold already when a leader takes a job over is booked as theirs: it is not given twice, nor forgotten."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

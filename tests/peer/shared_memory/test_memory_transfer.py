@@ -1,7 +1,5 @@
 """Peers of one device: the proof that they are, buffers through memory, and the files left when one ends."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A full disk is named, with what can go."""
 
-from __future__ import annotations
-
 import errno
 import sys
 

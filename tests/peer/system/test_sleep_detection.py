@@ -1,7 +1,5 @@
 """A peer notices that it did not run, whether its process or the whole device was stopped."""
 
-from __future__ import annotations
-
 import asyncio
 
 from meshwit.peer.timers.sleep_detection import OVERSLEPT_S, SleepDetector

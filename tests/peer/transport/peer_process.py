@@ -1,7 +1,5 @@
 """A peer in its own process, to be killed: `peer_process.py FOLDER NAME` prints its port and waits."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

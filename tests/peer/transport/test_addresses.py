@@ -1,7 +1,5 @@
 """Addresses have one normal form."""
 
-from __future__ import annotations
-
 from ipaddress import ip_network
 
 import pytest

@@ -1,7 +1,5 @@
 """Datagrams over real sockets: IPv4 and IPv6, dropped ones with the reason, and network errors that close nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

@@ -1,7 +1,5 @@
 """Frames: whole, in pieces, too long, malformed."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The handshake as a dialogue of two cores, and the attacks on it."""
 
-from __future__ import annotations
-
 import hashlib
 
 import msgspec

@@ -1,7 +1,5 @@
 """Links over real sockets and real TLS: messages, ends, failed dials, redials, joins."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

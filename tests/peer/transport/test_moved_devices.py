@@ -1,7 +1,5 @@
 """Links of devices that move to another address, that lose power, or whose key was copied to a second device."""
 
-from __future__ import annotations
-
 import socket
 import sys
 

@@ -1,7 +1,5 @@
 """Links that move to another connection while the old one is slow or dead."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

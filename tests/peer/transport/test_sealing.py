@@ -1,7 +1,5 @@
 """Sealed datagrams, and the attacks on them."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import pytest

@@ -1,7 +1,5 @@
 """Two peers that dial each other at once end with one link, which is never reported as down and loses nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """Attacks on a listening peer over real sockets: none is admitted, holds a place for long, or ends a link."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

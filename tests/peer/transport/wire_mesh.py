@@ -1,7 +1,5 @@
 """Peers of a mesh for tests of the wire: real keys, real TLS, real sockets; membership is a list."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """Parts for the tests of trust: named devices, a mesh of them, and the two state machines of a joining."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Persons: whose a device is, after vouchers, expulsions, losses and lies, in meshes of virtual devices."""
 
-from __future__ import annotations
-
 import msgspec
 from small_mesh import NOW, device, seeded_entropy
 

@@ -1,7 +1,5 @@
 """Three engines in one loop, for the tests of a module."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import AsyncExitStack

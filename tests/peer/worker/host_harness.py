@@ -1,7 +1,5 @@
 """Fixture for workers without processes or a network: a test says what happens, and checks the effects."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Controller for tests of engines: its activities tell where and when they ran. Worker processes import it."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

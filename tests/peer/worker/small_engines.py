@@ -4,8 +4,6 @@ what it likes.
 All run on one loop, and only while a test runs something on it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Peers that work for each other: real engines and worker processes, linked in memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A program that outgrows its device's memory runs again on a device with more."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Jobs of peers on one device: large values pass through shared memory, and over the link if that is lost."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

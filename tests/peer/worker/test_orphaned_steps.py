@@ -1,7 +1,5 @@
 """Steps without a leader, with real worker processes: they go on, and the next leader gets all results."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Tasks that share slots take no more of a device than others do."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

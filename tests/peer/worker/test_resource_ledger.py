@@ -1,7 +1,5 @@
 """A worker never hands out more GPUs or named resources than it has."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Retained results: kept until they are durable or their job is over, and never beyond the limit."""
 
-from __future__ import annotations
-
 import array
 
 from hypothesis import given, settings

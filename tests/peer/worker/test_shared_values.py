@@ -1,7 +1,5 @@
 """Large captured values are sent between real engines once, through the blob stores."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Slot shares: never more slots than there are, fair among equals, by priority, and in turns."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from hypothesis import given

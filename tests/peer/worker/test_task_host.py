@@ -1,7 +1,5 @@
 """The task host: the order of batches, the slots of each leader, and messages that leaders have no right to send."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st

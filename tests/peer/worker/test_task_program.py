@@ -1,8 +1,6 @@
 """Task programs: worker processes get the controllers of the activities that a step names, and nothing a stranger
 chose."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

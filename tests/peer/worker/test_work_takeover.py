@@ -1,7 +1,5 @@
 """A worker that loses its leader keeps working, retains its results, and hands them to the next leader."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

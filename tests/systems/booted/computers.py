@@ -3,8 +3,6 @@
 Neither has a `MESHWIT_*` variable, so both use the default folders and settings.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -3,8 +3,6 @@
 The scenarios share one machine, since a boot takes minutes. Each can also run alone.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

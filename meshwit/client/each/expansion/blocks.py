@@ -1,7 +1,5 @@
 """Cuts a stream or a file into the blocks that runs get as their stdin. No block ends inside a record."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Callable, Iterator, Sequence

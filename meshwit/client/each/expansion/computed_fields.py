@@ -1,7 +1,5 @@
 """The replacement strings that only the command line has: Perl expressions, and those of `--plus`."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

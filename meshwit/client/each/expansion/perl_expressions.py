@@ -1,7 +1,5 @@
 """Evaluates Perl expressions in one process of the installed Perl, on the caller's device."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

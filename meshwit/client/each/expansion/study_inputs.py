@@ -1,7 +1,5 @@
 """The input sources of a parameter study: grids and tables."""
 
-from __future__ import annotations
-
 import os
 import re
 import tempfile

@@ -1,7 +1,5 @@
 """Backslashes in a command that was typed on Windows, where they separate folders and a POSIX shell would drop them."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds where a command starts Python. Every job pays for this, so it starts nothing."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Describes the Python of a command to the devices that may run it in a copy."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

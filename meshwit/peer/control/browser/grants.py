@@ -1,7 +1,5 @@
 """What a route of the control API grants to shared links. A route without a `Grant` is the owner's alone."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple

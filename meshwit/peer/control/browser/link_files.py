@@ -1,7 +1,5 @@
 """Keeps a link with full access away from the files through which it could become this device's owner."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import sys

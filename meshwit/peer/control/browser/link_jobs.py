@@ -1,7 +1,5 @@
 """Grants for the routes that take a job. A job has the rights of the link that started it."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from msgspec.structs import replace

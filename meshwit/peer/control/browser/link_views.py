@@ -1,7 +1,5 @@
 """Grants for the routes whose responses hold more than some links may see."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Files are fetched one by one, and are not compressed. If one is unavailable, the
 so that browsers report a failed download.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys
@@ -13,7 +11,7 @@ import time
 import zipfile
 from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path, PurePosixPath
-from typing import IO, Final, NamedTuple, TypeAlias
+from typing import IO, Final, NamedTuple
 from urllib.parse import quote
 
 import msgspec
@@ -39,7 +37,7 @@ from meshwit.plugins.blender.frame_files import ARCHIVE, list_bundle
 from meshwit.plugins.blender.frame_paths import FramePaths
 
 CHUNK_BYTES: Final = 1 << 20
-ArchiveMember: TypeAlias = tuple[str, int, IO[bytes]]
+type ArchiveMember = tuple[str, int, IO[bytes]]
 """A path in an archive, the size, and the open content."""
 
 

@@ -1,7 +1,5 @@
 """The dashboard's port and the digests of its tokens, stored so that tabs and bookmarks survive a restart."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import time

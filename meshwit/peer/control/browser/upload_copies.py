@@ -4,8 +4,6 @@ The upload stays as it was, so that **Run again** begins with the same files. A 
 the copy from cache cleaning for as long as the job is listed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

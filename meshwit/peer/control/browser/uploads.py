@@ -1,7 +1,5 @@
 """Files that a browser sends for a job. An upload is a folder whose random name the browser chooses."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """Routes for the files that a job has written in its copy of an upload."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

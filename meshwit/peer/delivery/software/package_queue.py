@@ -4,8 +4,6 @@ These are all packages of each Python that it runs, the packages of dpkg or cond
 folders that have no record but go whole too, such as those in which its other programs have their modules.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

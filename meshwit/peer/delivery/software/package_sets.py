@@ -3,8 +3,6 @@
 A standby that has them from an earlier job therefore fetches nothing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

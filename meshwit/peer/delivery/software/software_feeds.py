@@ -4,8 +4,6 @@ A running job sends what it names at once, and then whatever its trace shows. A 
 software goes into its terms.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import logging

@@ -3,8 +3,6 @@
 Create its objects only on a device with file views.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import shutil

@@ -3,8 +3,6 @@
 Every connection goes to an address that the user gave, and every search result is verified here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random
@@ -188,7 +186,7 @@ class BoardClient:
     def _receive(self, link: Link, payload: bytes) -> None:
         try:
             message = _DECODER.decode(payload)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             return  # perhaps a message of a later release
         self._handle(message)
 

@@ -1,8 +1,6 @@
 """Messages on the BOARD channel. None contains an address. Core."""
 
-from __future__ import annotations
-
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import msgspec
 
@@ -17,8 +15,8 @@ PARTIES_MAX: Final = 64
 SILENT_S: Final = 60.0
 """Silence that ends a link to a board. Lower: a full uplink ends it; higher: dead lenders stay listed longer."""
 
-_Ticket: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=TICKET_BYTES, max_length=TICKET_BYTES)]
-_Id: TypeAlias = Annotated[PeerId, msgspec.Meta(max_length=32)]
+type _Ticket = Annotated[bytes, msgspec.Meta(min_length=TICKET_BYTES, max_length=TICKET_BYTES)]
+type _Id = Annotated[PeerId, msgspec.Meta(max_length=32)]
 
 
 class PostOffer(msgspec.Struct, frozen=True, tag=1):
@@ -40,7 +38,7 @@ class CallDevice(msgspec.Struct, frozen=True, tag=3):
     device: _Id
 
 
-BoardQuestion: TypeAlias = PostOffer | SearchOffers | CallDevice
+type BoardQuestion = PostOffer | SearchOffers | CallDevice
 
 
 class BoardRequest(msgspec.Struct, frozen=True):
@@ -67,4 +65,4 @@ class IncomingCall(msgspec.Struct, frozen=True, tag=2):
     origin: int
 
 
-FromBoard: TypeAlias = BoardReply | IncomingCall
+type FromBoard = BoardReply | IncomingCall

@@ -3,18 +3,13 @@
 Keys are free, so shares go to networks first, and to parties only within a network.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from typing import TypeVar
 
 from meshwit.model.ids import PeerId
 from meshwit.model.signed_records import Record
 from meshwit.peer.exchange.board.offers import Posting, read_offer
-
-T = TypeVar("T")
 
 
 def network_of(host: str) -> str:
@@ -22,7 +17,7 @@ def network_of(host: str) -> str:
     return str(ipaddress.ip_network((host.partition("%")[0], 48 if ":" in host else 24), strict=False))
 
 
-def interleave(items: Iterable[T], key: Callable[[T], Hashable]) -> Iterator[T]:
+def interleave[T](items: Iterable[T], key: Callable[[T], Hashable]) -> Iterator[T]:
     """The first item of each key, then the second of each, and so on."""
     groups: dict[Hashable, list[T]] = {}
     for item in items:

@@ -1,7 +1,5 @@
 """Sign and verify offers. Boards and borrowers apply the same checks. Core; `now` is seconds since 1970."""
 
-from __future__ import annotations
-
 import math
 from typing import Final, NamedTuple
 

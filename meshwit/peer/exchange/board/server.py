@@ -4,8 +4,6 @@ A board stores nothing on disk and never dials. An offer lasts only while its de
 call it otherwise. Calls are relayed, unless this device is one of the ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import random
@@ -160,7 +158,7 @@ class BoardServer:
     def _receive(self, link: Link, payload: bytes) -> None:
         try:
             request = msgspec.msgpack.decode(payload, type=BoardRequest)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             return  # perhaps a message of a later release
         self.handle(link.peer, request)
 

@@ -3,8 +3,6 @@
 Partners meet on boards too: the device that issues a pairing token hosts a private one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from functools import partial

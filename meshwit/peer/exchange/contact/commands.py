@@ -1,7 +1,5 @@
 """The owner's requests about partners, boards and blocks. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

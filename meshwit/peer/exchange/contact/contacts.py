@@ -4,8 +4,6 @@ A device connects to boards only while it lends, borrows, pairs or searches. Str
 that the mesh has added, and become lenders only if this device's own search picks them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager

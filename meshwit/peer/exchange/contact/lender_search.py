@@ -3,8 +3,6 @@
 Each board has its own search and its own share of the places, so a slow or hostile board cannot hold up the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

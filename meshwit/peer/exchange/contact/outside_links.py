@@ -4,14 +4,12 @@ They have their own `Links`, without the handlers of the mesh. It never dials an
 from boards, and TLS runs between the two ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -53,7 +51,7 @@ class PairReply(msgspec.Struct, frozen=True, tag=3):
     accepted: bool
 
 
-ContactMessage: TypeAlias = ContactStatus | PairRequest | PairReply
+type ContactMessage = ContactStatus | PairRequest | PairReply
 _DECODER: Final = msgspec.msgpack.Decoder(ContactMessage)
 
 
@@ -191,7 +189,7 @@ class OutsideLinks:
     def _receive(self, link: Link, payload: bytes) -> None:
         try:
             message = _DECODER.decode(payload)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             return  # perhaps a message of a later release
         contact = self.linked[outsider_id(link.peer)]
         self.on_message(contact, message)

@@ -1,7 +1,5 @@
 """The token by which two meshes become partners. Core."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The control API's routes for partners, boards and blocks."""
 
-from __future__ import annotations
-
 import msgspec
 from starlette.routing import BaseRoute
 

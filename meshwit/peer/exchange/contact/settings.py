@@ -4,13 +4,11 @@ Under each topic, the latest entry by an author with the right counts. The most 
 again, so that it outlasts its author's role or membership.
 """
 
-from __future__ import annotations
-
 import hmac
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Annotated, Final, TypeAlias, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 
@@ -36,8 +34,7 @@ _COSIGNERS: Final = 3
 _AHEAD_MAX_S: Final = 100 * 366 * 86_400
 """Allows for any wrong clock, but leaves later dates free for lifting a block."""
 
-T = TypeVar("T")
-KeySeed: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=KEY_BYTES, max_length=KEY_BYTES)]
+type KeySeed = Annotated[bytes, msgspec.Meta(min_length=KEY_BYTES, max_length=KEY_BYTES)]
 
 
 class BoardAddress(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -72,7 +69,7 @@ class PartySeed(msgspec.Struct, frozen=True, array_like=True, tag=4):
     seed: KeySeed
 
 
-_Value: TypeAlias = BoardAddress | Partner | PartyBlock | PartySeed | None
+type _Value = BoardAddress | Partner | PartyBlock | PartySeed | None
 
 
 class _Entry(msgspec.Struct, frozen=True):
@@ -197,7 +194,7 @@ class ExchangeSettings:
             for notify in self.on_change:
                 notify()
 
-    def _section(self, section: str, form: type[T]) -> dict[str, T]:
+    def _section[T](self, section: str, form: type[T]) -> dict[str, T]:
         prefix = f"{KIND}:{section}:"
         return {
             topic.removeprefix(prefix): entry.value

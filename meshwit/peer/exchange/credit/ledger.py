@@ -4,8 +4,6 @@ A **receipt** states the running total of one borrowing device with one lending 
 so a repeated or lost receipt changes nothing. The borrower signs first, and the lender countersigns.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Get receipts signed over the links to outsiders, and store the accounts on the bulletin. Shell."""
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import Final
@@ -109,7 +107,7 @@ class Credit:
     def _on_message(self, sender: Outsider, payload: Buffer) -> None:
         try:
             receipt = msgspec.msgpack.decode(payload, type=Receipt)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             return  # perhaps a message of a later release
         if (reply := self._ledger.receive(sender, receipt)) and sender.id in self._links:
             self._links[sender.id][1].send(Channel.CREDIT, msgspec.msgpack.encode(reply))

@@ -1,7 +1,5 @@
 """Decide what borrowers see of this device: the sandbox, the offer, and the paths in messages."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Mapping

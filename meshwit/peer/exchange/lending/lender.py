@@ -1,7 +1,5 @@
 """Lend this device while its terms allow it and nobody in the mesh needs it. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

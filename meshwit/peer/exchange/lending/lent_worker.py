@@ -4,8 +4,6 @@ It is a second `WorkerService`, so borrowers' steps and job ids never meet those
 tickets that this device gives them: by standing, then by arrival. Extra identities therefore win no extra share.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

@@ -4,8 +4,6 @@ Any device of the owner can write terms. The lent device then republishes them, 
 keeps the time of the change, so it cannot undo a stop that is still on its way.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable

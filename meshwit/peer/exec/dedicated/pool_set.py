@@ -9,8 +9,6 @@ for the next step of the same caller, as shared ones do, because imports are slo
 only if its step `warms_up`, since otherwise the caller's files are no longer served.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math

@@ -1,7 +1,5 @@
 """The sandbox of this device: finds a tier that works, and starts commands in it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -4,8 +4,6 @@ Inputs are linked into a read-only folder. Results come through the pipe as `Blo
 itself, so it never opens a path that the sandbox controls.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import re

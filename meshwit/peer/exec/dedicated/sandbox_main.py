@@ -1,7 +1,5 @@
 """The main module of a worker process in a sandbox."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Final

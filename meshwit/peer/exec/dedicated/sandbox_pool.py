@@ -5,8 +5,6 @@ through descriptors opened before the start, since a path could become a link to
 own clock and records.
 """
 
-from __future__ import annotations
-
 import array
 import contextlib
 import math

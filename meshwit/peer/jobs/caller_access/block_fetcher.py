@@ -5,15 +5,13 @@ An answer may come back incomplete for any reason. Only if a task still lacks a 
 that block alone, and that answer carries the error for the task. Leaders of earlier releases know only this last way.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -47,7 +45,7 @@ QUEUED_FILES_MAX: Final = 20_000
 NEIGHBOUR_S: Final = 10.0
 """A step stops using a neighbour that takes longer to answer, which includes the wait for its own copy."""
 
-_Transfer: TypeAlias = asyncio.Task[ViewAnswer]
+type _Transfer = asyncio.Task[ViewAnswer]
 
 
 @dataclass(slots=True)

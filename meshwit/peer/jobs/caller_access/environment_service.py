@@ -1,7 +1,5 @@
 """Builds environments for callers, and serves the packages of local callers to their owner's other devices. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import itertools

@@ -4,8 +4,6 @@ Worker processes connect over loopback, with a secret for their step. Their peer
 device once. Only devices of the caller's owner are served; they could run any code here anyway.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

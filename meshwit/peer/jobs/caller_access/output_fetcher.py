@@ -4,8 +4,6 @@ Other blobs travel in small hashed chunks, so that many devices can pass them on
 has one source and one reader, and needs neither. Threads read and write the pieces; the event loop only sends them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

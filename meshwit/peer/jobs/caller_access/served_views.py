@@ -4,8 +4,6 @@ Only devices of the same owner are served, and only while a step of the job runs
 as long as its Python caller runs; see `leader.persistent_callers`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os
@@ -303,7 +301,7 @@ class ServedViews:
         try:
             await self._receive_changes(peer, request, job, query)
             await asyncio.to_thread(served.live_commits.commit, query.changes, query.append_id)
-        except (ViewFaultError, OSError):
+        except ViewFaultError, OSError:
             await asyncio.to_thread(discard_transient, query.changes, self._store)
             raise
         if query.observations.partial and (warning := served.live_commits.describe_partial(query.observations.partial)):

@@ -4,8 +4,6 @@ Views connect over loopback, with a secret for their step. Blocks are fetched he
 each transfer. The leader's end is `caller_access.served_views`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

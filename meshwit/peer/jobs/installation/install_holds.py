@@ -4,8 +4,6 @@ A hold is stored, since the peer restarts during the installation, possibly befo
 expires unless it is renewed, since the command may be killed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The records of the control route through which `meshwit install` asks about jobs and holds new ones back."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

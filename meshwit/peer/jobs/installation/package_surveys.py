@@ -3,8 +3,6 @@
 A peer begins its hold before it lists its jobs, so every job is either listed or held back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Lets a peer finish its running tasks before it stops. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Annotated, Final

@@ -3,12 +3,10 @@
 The leader knows where an item runs, and asks that worker for its output. Workers answer only the leader of a step.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -36,7 +34,6 @@ from meshwit.peer.protocol.items import (
 from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.timeline import DONE, TimelineWindow
 
-T = TypeVar("T")
 OUTPUT_S: Final = 3.0
 """A frozen worker must not hold up the output of the others for long."""
 SCRIPT_S: Final = 10.0
@@ -135,7 +132,7 @@ class LocalItems:
                 return (await replicated.replication.remembered.account(job)).items
         raise PeerError(f"that device does not lead the job {job}")
 
-    async def _inspect(self, job: str, method: Callable[..., T], *arguments: Any) -> T:
+    async def _inspect[T](self, job: str, method: Callable[..., T], *arguments: Any) -> T:
         """Call a method of a job's `ItemLog`, wherever that is. Its last argument is the time."""
         log = self._known.callers.items(job)
         for running in self._find_local_jobs(job)[:1]:
@@ -145,7 +142,7 @@ class LocalItems:
             try:
                 async with asyncio.timeout(SCRIPT_S):
                     return await running.leader.inspect_items(method, *arguments)
-            except (TimeoutError, ScriptProcessError):
+            except TimeoutError, ScriptProcessError:
                 raise PeerError("the job's script is busy", "try again in a moment") from None
         log = log or ItemLog.unpack(await self._find_stored(job))
         return method(log, *arguments, asyncio.get_running_loop().time())
@@ -166,7 +163,7 @@ class LocalItems:
         except PeerError:
             try:
                 timeline = await self._known.read_timeline(job, TimelineWindow())
-            except (LookupError, _job_store.StoreError):
+            except LookupError, _job_store.StoreError:
                 return page
         bars = {bar.item: bar for bar in timeline.bars if bar.kind == DONE and bar.count == 1}
 

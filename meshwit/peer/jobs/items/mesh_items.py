@@ -1,11 +1,9 @@
 """Passes requests about items to the peer that knows the job best, and offers them in the control API. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
-from typing import Final, TypeVar
+from typing import Final
 
 from starlette.routing import BaseRoute
 
@@ -28,7 +26,6 @@ from meshwit.peer.protocol.items import (
     item_noun,
 )
 
-T = TypeVar("T")
 SURVEY_S: Final = 3.0
 TAKEOVER_S: Final = 10.0
 """A request that only reads waits this long for a job's next leader."""
@@ -88,7 +85,7 @@ class MeshItems:
         await self._jobs.resume(job, None, [item.index])
         return f"{name} starts again"
 
-    async def _read(self, name: str, job: str, request: object, form: type[T]) -> T:
+    async def _read[T](self, name: str, job: str, request: object, form: type[T]) -> T:
         """As `_ask`, but wait for a takeover. A request that changes something must not be repeated like this."""
         deadline = time.monotonic() + TAKEOVER_S
         while True:
@@ -106,7 +103,7 @@ class MeshItems:
         replicated = self._engine.replicated
         return replicated is not None and replicated.replication.core.jobs.will_continue(job)
 
-    async def _ask(self, name: str, job: str, request: object, form: type[T]) -> T:
+    async def _ask[T](self, name: str, job: str, request: object, form: type[T]) -> T:
         return await self._calls.call(await self._find_source(job), name, (job, request), form)
 
     async def _find_source(self, job: str) -> PeerId:

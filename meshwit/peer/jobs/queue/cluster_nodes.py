@@ -1,7 +1,5 @@
 """What the peers of a cluster can do. Its supervisor writes the file, and the peer of this device reads it."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Lets the jobs led here wait for the peers that this device's clusters can start. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Final

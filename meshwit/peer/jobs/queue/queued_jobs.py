@@ -1,7 +1,5 @@
 """Job requests in a mesh of people: adds owners, the queue and scheduled jobs to `JobRequests`. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Collection, Sequence

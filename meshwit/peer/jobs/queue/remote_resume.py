@@ -1,7 +1,5 @@
 """Resumes a job that this device does not store, on one that does. Shell."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection
 
 import msgspec

@@ -1,7 +1,5 @@
 """Store, start and describe scheduled jobs, as the timetable decides. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

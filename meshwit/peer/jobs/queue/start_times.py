@@ -4,8 +4,6 @@ A repeating job keeps its wall-clock time in the submitter's zone, whichever dev
 repeated time counts once, the first time. When they go forward, a skipped time is moved by the same amount.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, time, timedelta
 from typing import Annotated, Final
 from zoneinfo import ZoneInfo

@@ -9,12 +9,10 @@ first waits for news of an earlier start. So a run starts twice only across a pa
 job id, and merge like any job with two leaders.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Set
 from hashlib import sha256
-from typing import Annotated, Final, NamedTuple, TypeAlias
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
@@ -106,7 +104,7 @@ class StartRun(NamedTuple):
     progress: PlanProgress
 
 
-PlanEffect: TypeAlias = HoldPlan | ReleasePlan | StartRun
+type PlanEffect = HoldPlan | ReleasePlan | StartRun
 
 
 def derived_id(*parts: object) -> str:

@@ -3,8 +3,6 @@
 Workers decide what runs; this module only explains it from the list of jobs, using the same order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

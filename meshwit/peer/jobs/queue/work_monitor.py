@@ -1,7 +1,5 @@
 """Report what this device is running to the others, and account for it. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import logging
@@ -107,7 +105,7 @@ class WorkMonitor:
     def _status_received(self, peer: PeerId, payload: bytes) -> None:
         try:
             status = msgspec.msgpack.decode(payload, type=WorkStatus)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             self.tasks.pop(peer, None)
             self._limits.reported.pop(peer, None)
         else:

@@ -3,8 +3,6 @@
 Receives all remote job messages and forwards other peers' requests to `jobs.remote.server`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence

@@ -4,8 +4,6 @@ The leader sends events and the outcome. If it is lost or replaced, the follower
 after a minute without a leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Requests to other peers to list, explain and control their jobs. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

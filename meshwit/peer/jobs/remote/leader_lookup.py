@@ -4,8 +4,6 @@ Members need it only if they are not linked to the leader. In a mesh whose membe
 is published: a leader notifies all linked peers, and a record in the directory costs some eighty datagrams.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
@@ -82,5 +80,5 @@ class LeaderLookup:
 def _epoch(payload: bytes) -> int:
     try:
         return msgspec.msgpack.decode(payload, type=int)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return 0

@@ -1,7 +1,5 @@
 """Interface to this peer's local jobs, used to follow jobs across peers."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from meshwit.events import JobEvent

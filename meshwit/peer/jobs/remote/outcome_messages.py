@@ -1,9 +1,7 @@
 """Encode and decode job outcomes as peer messages, fetching the files they refer to."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -16,7 +14,7 @@ from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.remote_jobs import JobOutcome
 from meshwit.peer.protocol.tasks import BlobRef
 
-Fetch: TypeAlias = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
+type Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
 LARGE_BYTES: Final = 256 * 1024
 """A larger outcome is decoded in a script process."""
@@ -103,5 +101,5 @@ def _parse_item_numbers(partial: dict[str, Any]) -> dict[str, dict[int, Any]]:
     """Partial results by item number, parsed from the message's strings. Raises CodecError."""
     try:
         return {name: {int(number): value for number, value in items.items()} for name, items in partial.items()}
-    except (AttributeError, ValueError):
+    except AttributeError, ValueError:
         raise CodecError("the message is not an outcome") from None

@@ -3,14 +3,12 @@
 Any member can send a call, so each handler checks the rights of its caller.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -22,7 +20,6 @@ from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS, PeerCall, PeerCallResult
 from meshwit.peer.protocol.sending import MessageSender
 
-T = TypeVar("T")
 ANSWER_S: Final = 15.0
 OPEN_CALLS_MAX: Final = 64
 """One caller may have this many calls in progress. Further ones are refused."""
@@ -50,7 +47,7 @@ class PeerCalls:
         for task in self._tasks:
             task.cancel()
 
-    def serve(self, name: str, form: type[T], handler: Callable[[PeerId, T], Awaitable[object]]) -> None:
+    def serve[T](self, name: str, form: type[T], handler: Callable[[PeerId, T], Awaitable[object]]) -> None:
         """Register a handler, which gets the caller and the validated request. It may raise PeerError."""
         self._handlers[name] = form, handler
 
@@ -59,7 +56,7 @@ class PeerCalls:
         worker = self._workers.get(peer)
         return peer == self._me or bool(worker and not worker.lender and ANSWERS_CALLS in (worker.capabilities or {}))
 
-    async def call(self, peer: PeerId, name: str, request: object, form: type[T], timeout_s: float = ANSWER_S) -> T:
+    async def call[T](self, peer: PeerId, name: str, request: object, form: type[T], timeout_s: float = ANSWER_S) -> T:
         """The validated answer of a peer's handler. Raises PeerError."""
         if not self.can_call(peer):
             raise PeerError("the other device is not connected, or its meshwit is older")

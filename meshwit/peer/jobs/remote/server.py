@@ -1,7 +1,5 @@
 """Serve other peers' requests about local jobs, and send them events. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
 from functools import partial

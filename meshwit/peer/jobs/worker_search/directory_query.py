@@ -3,8 +3,6 @@
 Entries are only hints: the leader checks a peer's member record once it is linked.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 It only opens links. A found peer then becomes a worker as any linked peer does, with the same checks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -3,14 +3,12 @@
 All streams of one caller share a log, so a run that is repeated on another stream keeps its row.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import zlib
 from collections import Counter, OrderedDict
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -33,7 +31,7 @@ TAIL_CHARS: Final = 4_000
 TAILS_MAX: Final = 500
 STORED_TAIL_CHARS: Final = 256 * 1024
 _RECORD_BYTES_MAX: Final = 16 * 1024 * 1024
-_Key: TypeAlias = tuple[int, int]
+type _Key = tuple[int, int]
 
 
 class FoundItem(NamedTuple):

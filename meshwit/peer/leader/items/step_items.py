@@ -1,7 +1,5 @@
 """Describes the items of one running step: their names, inputs, places and ends. Core."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re

@@ -1,7 +1,5 @@
 """A job's leader inside a script process: runs the core, and encodes the values in its effects. Shell."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import pickle

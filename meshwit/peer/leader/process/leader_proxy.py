@@ -4,8 +4,6 @@ Its methods return no effects: these arrive later through `on_effects`, in order
 the state that the peer reads, so listing a job never waits for the script.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -13,7 +11,7 @@ import pickle
 import weakref
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import Any, Concatenate, Final
 
 import msgspec
 
@@ -42,14 +40,12 @@ from meshwit.peer.rates.item_durations import ItemDurations
 from meshwit.peer.rates.peer_speeds import PeerSpeeds
 from meshwit.peer.sched.peer_costs import Stall
 
-P = ParamSpec("P")
-T = TypeVar("T")
 CANCEL_S: Final = 3.0
 """A script that is busy for longer after a cancellation ends without its partial results."""
 _log = logging.getLogger(__name__)
 
 
-def _forward(
+def _forward[**P](
     method: Callable[Concatenate[JobLeader, P], object],
 ) -> Callable[Concatenate[LeaderProxy, P], list[Effect]]:
     """Forward a method whose last argument is the time; the script process reads the clock itself."""
@@ -226,12 +222,12 @@ class LeaderProxy:
                 return list(await self._process.call(call_leader, self._key, "explain", item))
         return self.counted.explain(item)
 
-    async def evaluate(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def evaluate[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """See `LeaderService.evaluate`. Raises ScriptProcessError."""
         result: T = await self._process.call(call_leader, self._key, "evaluate", function, *arguments)
         return result
 
-    async def inspect_items(self, method: Callable[..., T], *arguments: Any) -> T:
+    async def inspect_items[T](self, method: Callable[..., T], *arguments: Any) -> T:
         """See `HostedLeader.inspect_items`. Raises ScriptProcessError."""
         found: T = await self._process.call(call_leader, self._key, "inspect_items", method, *arguments)
         return found if self._leads else method(ItemLog.unpack(self.counted.items), *arguments, self._loop.time())

@@ -4,8 +4,6 @@ A request is a pickled function with its arguments; the reply is its result or e
 the pipe. Data from other peers appears in requests as checked messages and encoded values, never as pickles.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import os

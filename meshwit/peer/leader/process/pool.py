@@ -4,8 +4,6 @@ Each running job gets its own process, up to `PROCESSES_MAX`; further jobs share
 second, so a process that stayed small is kept for the next job.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -21,7 +19,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import psutil
 
@@ -37,7 +35,6 @@ from meshwit.peer.leader.process.runtime import ScriptHost, ScriptRuntime
 from meshwit.peer.protocol.large_outcome import LargeOutcome, ScriptProcessError
 from meshwit.system import SYSTEM
 
-T = TypeVar("T")
 PROCESSES_MAX: Final = 4
 """Lower: a heavy script delays more other jobs. Higher: many small jobs take about 40 MB each."""
 KEPT_BYTES_MAX: Final = 128 * 1024 * 1024
@@ -84,7 +81,7 @@ class ScriptProcess:
             self._waiting.append(on_reply)
             self._requests.put((function, arguments))
 
-    async def call(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def call[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Make a call and wait for its result. Raises its exception, or ScriptProcessError."""
         future: asyncio.Future[T] = self._loop.create_future()
 
@@ -133,7 +130,7 @@ class ScriptProcess:
             return True
         try:
             return bool(psutil.Process(self._child.popen.pid).memory_info().rss > KEPT_BYTES_MAX)
-        except (psutil.Error, OSError):
+        except psutil.Error, OSError:
             return True
 
     def kill(self) -> None:
@@ -226,17 +223,17 @@ class ScriptProcesses(ScriptHost):
         self._processes.append(ScriptProcess(self._setup, self._retire))
         return self._processes[-1]
 
-    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def run[T](self, function: Callable[..., T], *arguments: Any) -> T:
         with contextlib.suppress(ScriptProcessError):  # once more, in another process
             return await self.choose().call(function, *arguments)
         return await self.choose().call(function, *arguments)
 
-    async def outcome(self, function: Callable[..., tuple[T, Outcome]], *arguments: Any) -> tuple[T, Outcome]:
+    async def outcome[T](self, function: Callable[..., tuple[T, Outcome]], *arguments: Any) -> tuple[T, Outcome]:
         with contextlib.suppress(ScriptProcessError):
             return await self._outcome(function, arguments)
         return await self._outcome(function, arguments)
 
-    async def _outcome(
+    async def _outcome[T](
         self, function: Callable[..., tuple[T, Outcome]], arguments: tuple[Any, ...]
     ) -> tuple[T, Outcome]:
         process, key = self.choose(), next(self.keys)

@@ -1,18 +1,14 @@
 """What code in a script process can use, and the in-process equivalent for simulations and `--here`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from meshwit.blob import BlobSource
 from meshwit.codec import Codec
 from meshwit.lang import compiled_script as ir
 from meshwit.outcome import Outcome
 from meshwit.plugins.registry import Registry
-
-T = TypeVar("T")
 
 
 class ScriptRuntime(NamedTuple):
@@ -36,10 +32,10 @@ class ScriptHost:
     def __init__(self, runtime: ScriptRuntime) -> None:
         self.runtime = runtime
 
-    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def run[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Call `function(runtime, *arguments)`. All must be picklable, and the result must hold no script values."""
         return await asyncio.to_thread(function, self.runtime, *arguments)
 
-    async def outcome(self, function: Callable[..., tuple[T, Outcome]], *arguments: Any) -> tuple[T, Outcome]:
+    async def outcome[T](self, function: Callable[..., tuple[T, Outcome]], *arguments: Any) -> tuple[T, Outcome]:
         """The same for a function that also returns an outcome, which may come back as a `LargeOutcome`."""
         return await self.run(function, *arguments)

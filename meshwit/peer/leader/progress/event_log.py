@@ -4,8 +4,6 @@ Numbers grow over all leaders of a job: their upper part is the leader's epoch. 
 kept, and nothing of the activity of worker processes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Build a job's outcome, and explain where its items ran and why."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """Events of one job, for all who watch it at its leader. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Each peer's planned share of a Grid step, based on known speeds. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from meshwit.lang.offer import Activity

@@ -1,7 +1,5 @@
 """Progress reports of a job: its statement, its steps and how far they are, failed items, peers left out. Core."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Events recorded to survive a takeover: output, traces and item incidents. Core."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads the durations in a worker's report for the `TimeLedger`, and bounds them. Core."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence

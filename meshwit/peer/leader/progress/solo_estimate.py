@@ -5,8 +5,6 @@ That is a ratio estimate from a sample, so its standard error follows from how m
 are not used: they say little about a user's program.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict, deque
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Progress of a Grid step: items done, rate, and the time left with its range. Core."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from meshwit.events import Progressed

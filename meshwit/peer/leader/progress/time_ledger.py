@@ -5,8 +5,6 @@ task itself took. The rest is start-up before a process's first report of an act
 leader's clock and durations are used, so the clocks of devices need not agree.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict, defaultdict
 from collections.abc import Hashable, Sequence

@@ -5,8 +5,6 @@ shrink with the task count (our derivation, from the variance of a sum and a sam
 up to the longest task is added (Graham 1969), typically half of one.
 """
 
-from __future__ import annotations
-
 import math
 
 TWO_SIDED_90 = 1.645

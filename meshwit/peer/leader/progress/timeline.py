@@ -1,12 +1,10 @@
 """Timeline of a job while it runs: notes attempts at items as workers report them. Core."""
 
-from __future__ import annotations
-
 import contextlib
 import struct
 import zlib
 from collections.abc import Collection, Container, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -44,7 +42,7 @@ _PACKED: Final = struct.Struct("<IIIIHHB")
 _TIME_MAX: Final = 2**32 - 1
 _encode: Final = msgspec.msgpack.encode
 _decoder: Final = lazy_object(lambda: msgspec.msgpack.Decoder(TimelineRecord))
-_Bars: TypeAlias = Any
+type _Bars = Any
 """An array of `ROW`. numpy's stubs give fields no type, and mypy needs seconds for each expression on them."""
 
 

@@ -4,8 +4,6 @@ A result comes from the journal if an earlier run had it, else from `script.reco
 a worker did, else from running a step. Each new command or item result is journaled and emitted for recording.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

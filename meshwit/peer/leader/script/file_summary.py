@@ -1,12 +1,10 @@
 """Summarize a job's file access log for its report: inputs, rewritten files and series of outputs. Core."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit import events
 from meshwit.files.access_log import CHANGES, FileAccess, FileUse, unpack_uses
@@ -25,7 +23,7 @@ _TIME_BYTES: Final = 10
 _WILDCARDS: Final = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 _PATTERNS_MAX: Final = 100
 _ANY_ENDING: Final = ".*"
-_Level: TypeAlias = tuple[str, int]
+type _Level = tuple[str, int]
 """The first folder of a path, and its depth. No pattern spans two of them."""
 
 

@@ -3,11 +3,9 @@
 It does if run-once items may have run, or if the next activity uses another device's files.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import CallCommand, Path, ScriptCommand, SleepCommand, StepCommand
@@ -19,7 +17,7 @@ from meshwit.peer.leader.steps.step_factory import activities_of, settings_of
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
 
-Question: TypeAlias = tuple[Path, list[int], str]
+type Question = tuple[Path, list[int], str]
 """Path of the step, its items, and the name of the peer that had them."""
 ITEMS_NAMED_MAX: Final = 5
 SKIPPED: Final = TaskFault(

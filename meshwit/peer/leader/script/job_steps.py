@@ -4,8 +4,6 @@ The dispatcher distributes open steps over the workers. A step that no worker ca
 of `OnError`, since no item could succeed.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any

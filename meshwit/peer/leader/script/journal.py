@@ -4,8 +4,6 @@ Command results are stored by path, Grid item results by path and item. A replay
 `store.replay` fills it from records on disk.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterable, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ Only what this leader learned is emitted; journal results are already recorded. 
 this leader had recorded when the command was issued, so readers know what it depends on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads a worker's report without building its values, for the steps whose script can take them so. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -3,16 +3,13 @@
 Waits, inline calls and steps that a worker already holds start immediately. Other steps go through the step queue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
-from typing import TypeAlias
 
 from meshwit.lang.runtime.commands import CallCommand, Path, ScriptCommand, SleepCommand
 from meshwit.peer.leader.script.recovered_work import RecoveredWork
 from meshwit.peer.leader.steps.step_queue import StepQueue
 
-CountedCommand: TypeAlias = tuple[ScriptCommand, int]
+type CountedCommand = tuple[ScriptCommand, int]
 """A command, and the number of results recorded when it was issued."""
 
 

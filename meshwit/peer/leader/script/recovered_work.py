@@ -5,8 +5,6 @@ Each is stored by path until the new leader's script issues that command. Each k
 recomputed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Protocol
 

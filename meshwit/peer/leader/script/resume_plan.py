@@ -4,8 +4,6 @@ The script is replayed over its journal twice. The first pass finds what failed.
 commands still issued do not depend on them and keep their results. All others rerun.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Container, Iterator, Sequence
 from functools import cached_property
 from typing import NamedTuple

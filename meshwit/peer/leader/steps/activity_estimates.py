@@ -1,7 +1,5 @@
 """Estimates items from what activities say, from earlier runs, from a sample of items, and from known blobs."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from typing import Any, Final
@@ -77,7 +75,7 @@ class ActivityEstimates(ItemEstimates):
         sample = [items[0], items[len(items) // 2], items[-1]] if len(items) > 3 else items
         try:
             return sum(self._bytes(each, 2) for each in sample) / len(sample) if sample else 0.0
-        except (CodecError, OSError):
+        except CodecError, OSError:
             return 0.0
 
     def _bytes(self, value: Any, levels: int) -> float:
@@ -110,7 +108,7 @@ class ActivityEstimates(ItemEstimates):
     def _blobs(self, item: Any) -> list[tuple[str, int]]:
         try:
             return [] if is_large([item]) else self._codec.encode_with_blobs(item)[2]
-        except (CodecError, OSError):
+        except CodecError, OSError:
             return []
 
 
@@ -125,7 +123,7 @@ def fingerprints(codec: Codec, items: Sequence[Any]) -> list[bytes] | None:
             return None
         try:
             header, buffers = codec.encode(item)
-        except (CodecError, OSError):
+        except CodecError, OSError:
             return None
         if buffers:
             return None

@@ -1,7 +1,5 @@
 """Steps that no peer works on now: which clusters could run them, and what they wait for. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 

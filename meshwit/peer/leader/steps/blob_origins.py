@@ -1,7 +1,5 @@
 """Track which peer produced each result blob. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

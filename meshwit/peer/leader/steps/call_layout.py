@@ -4,8 +4,6 @@ The choice changes the job's commands and records. So it is made once, and every
 specification instead of looking at its own devices.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from meshwit.lang import compiled_script as ir

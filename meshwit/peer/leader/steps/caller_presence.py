@@ -1,7 +1,5 @@
 """Decides which failures of a stored map's calls count while the caller's device is away. Core."""
 
-from __future__ import annotations
-
 import enum
 
 import msgspec

@@ -3,18 +3,13 @@
 A module of its own, so that commands which list peers load neither the language nor the scheduler.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TypeVar
 
 from meshwit.requirements.expressions import Requirement
 from meshwit.requirements.unmet_conditions import unmet_conditions
 
-P = TypeVar("P")
 
-
-def split_by_capability(
+def split_by_capability[P](
     requirement: Requirement, peers: Mapping[P, Mapping[str, object]]
 ) -> tuple[list[P], dict[P, list[str]]]:
     """Return the peers that meet a requirement, and what each of the others lacks, both in the given order.

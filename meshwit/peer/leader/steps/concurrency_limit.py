@@ -1,7 +1,5 @@
 """Withholds items of a step from its scheduler, to limit how many are under way. Core."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final, Protocol

@@ -6,8 +6,6 @@ count as having no slots: unstarted items are returned and running ones finish. 
 for the previous leader.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ A peer must meet the requirements of the activities and the script, and have mat
 activities run only on the leader's device. `steps.ineligibility_messages` explains why no peer qualifies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 

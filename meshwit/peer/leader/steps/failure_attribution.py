@@ -9,8 +9,6 @@ Python calls have a **judge**: the caller's device. It has the caller's files an
 immediately, and it retries items that failed elsewhere.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Set
 from typing import Final

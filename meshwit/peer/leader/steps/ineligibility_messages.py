@@ -1,7 +1,5 @@
 """Messages explaining why no peer can run a step, as decided by `steps.eligibility`. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Estimates of the items of a Grid step before they run: their work, size and place. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

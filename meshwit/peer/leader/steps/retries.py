@@ -1,7 +1,5 @@
 """Decide whether to retry or abandon an item that failed or was lost with its peer. Core."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshwit.model.ids import PeerId

@@ -1,7 +1,5 @@
 """Create steps from a script's commands: one item for a call, many for a Grid step. Core."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -5,10 +5,8 @@ to keep the slots busy; the rest wait in command order. Kinds do not block each 
 different peers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from meshwit.lang.runtime.commands import CallCommand, Path, StepCommand
 from meshwit.peer.leader.steps.step_factory import activities_of
@@ -18,9 +16,9 @@ OPEN_MIN: Final = 16
 OPEN_PER_SLOT: Final = 4
 """Open steps of a kind for each slot: one runs, one is at the worker process, and two are on their way."""
 
-QueuedCommand: TypeAlias = tuple[CallCommand | StepCommand, int]
+type QueuedCommand = tuple[CallCommand | StepCommand, int]
 """A command, and the number of results recorded when the script issued it."""
-StepKind: TypeAlias = tuple[str, str, int]
+type StepKind = tuple[str, str, int]
 """Outermost activity, requirement and priority of a step."""
 
 

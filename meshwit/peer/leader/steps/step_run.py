@@ -5,8 +5,6 @@ and `steps.failure_attribution` decide whether to retry a failed item. An item's
 sends it.
 """
 
-from __future__ import annotations
-
 from collections import ChainMap, Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Resolve step settings from the script, then its activities, then the leading peer. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

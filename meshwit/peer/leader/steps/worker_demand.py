@@ -4,8 +4,6 @@ A step searches in rounds while it has more items than slots. Rounds double in s
 A search is exhausted when a round adds no worker; for a step without any worker, only when no candidate is left.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

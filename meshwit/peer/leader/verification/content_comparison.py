@@ -3,8 +3,6 @@
 The member's file determines the format, so a lender chooses no decoder.
 """
 
-from __future__ import annotations
-
 import importlib
 import io
 import itertools

@@ -1,7 +1,5 @@
 """The state of borrowed work in one step. Core."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, deque
 from collections.abc import Hashable, Mapping, Set

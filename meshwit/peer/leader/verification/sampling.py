@@ -1,7 +1,5 @@
 """Chooses the results of a lender that are recomputed. Pure."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Compares the results of tasks. Adapter: it reads blobs."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import operator
@@ -174,7 +172,7 @@ def run_failure(value: Any) -> str:
     """Why the run of a program has no usable result; empty if it has one."""
     try:
         reply = _read_run(value)[0]
-    except (ValueError, TypeError, LookupError, AttributeError):
+    except ValueError, TypeError, LookupError, AttributeError:
         return "an invalid reply"
     if discard := check_findings(Attempt(reply.changes, {}, reply.findings, reply.missed)):
         return f"it {discard.detail}"

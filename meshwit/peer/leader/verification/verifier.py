@@ -5,8 +5,6 @@ a batch is released when its sample has been recomputed. For a sampled item, the
 of a result on which runs on members agree must match. A lender's failures never count: those items run on a member.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from itertools import islice

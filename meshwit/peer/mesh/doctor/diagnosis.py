@@ -4,8 +4,6 @@
 issue, and those that explain the most come first.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Finds the full disks among those that a peer and its tasks write to, for its notices and `meshwit doctor`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

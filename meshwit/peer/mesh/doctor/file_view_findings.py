@@ -1,7 +1,5 @@
 """What `meshwit doctor` says about file views: whether this device can mount one, and which others cannot."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Literal
 

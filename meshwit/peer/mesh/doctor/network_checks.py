@@ -3,8 +3,6 @@
 Works with or without a running peer, changes nothing, and omits what the system does not expose.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -6,15 +6,13 @@ later, or come back after sleep, are used from then on. Without multicast the pe
 reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import secrets
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -37,7 +35,7 @@ SLEPT_S: Final = 20.0
 """A check delayed by this much means that the device slept."""
 
 FAMILIES: Final[tuple[Family, Family]] = (4, 6)
-Survey: TypeAlias = Callable[[], Sequence[Interface]]
+type Survey = Callable[[], Sequence[Interface]]
 
 
 class Discovery:

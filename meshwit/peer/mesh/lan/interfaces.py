@@ -7,8 +7,6 @@ real adapter that it is bridged with), then other virtual networks, then loopbac
 each other. Names in `MESHWIT_INTERFACES` override all this.
 """
 
-from __future__ import annotations
-
 import enum
 import ipaddress
 import os
@@ -16,7 +14,7 @@ import re
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 import msgspec
 import psutil
@@ -27,8 +25,8 @@ from meshwit.system import SYSTEM
 VARIABLE: Final = "MESHWIT_INTERFACES"
 """Comma-separated names or addresses of the interfaces to use."""
 
-IpAddress: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
-IpNetwork: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
+type IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
+type IpNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class InterfaceKind(enum.IntEnum):
@@ -170,11 +168,11 @@ def current_interfaces() -> list[Interface]:
     """All interfaces of this device now, as `select_interfaces` selects them with `MESHWIT_INTERFACES`."""
     try:
         addresses = psutil.net_if_addrs()
-    except (OSError, psutil.Error):  # an interface disappeared during the call
+    except OSError, psutil.Error:  # an interface disappeared during the call
         return []
     try:
         stats = psutil.net_if_stats()
-    except (OSError, psutil.Error):  # Android denies it; an interface with an address then counts as up
+    except OSError, psutil.Error:  # Android denies it; an interface with an address then counts as up
         stats = {}
     return select_interfaces(addresses, stats, configured_names(), inner_bridges(addresses))
 
@@ -193,7 +191,7 @@ def own_hosts() -> frozenset[str]:
     """All current addresses of this device, on interfaces up or down; empty if unavailable."""
     try:
         found = psutil.net_if_addrs()
-    except (OSError, psutil.Error):
+    except OSError, psutil.Error:
         return frozenset()
     return frozenset(host.rsplit("/", 1)[0] for each in found.values() for host in _addresses(each))
 

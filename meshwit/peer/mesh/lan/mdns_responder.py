@@ -8,8 +8,6 @@ sends the same packet on all of them. So its responses are narrowed on their way
 would double the sockets, and on Linux each of them would receive and parse the packets of all interfaces.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

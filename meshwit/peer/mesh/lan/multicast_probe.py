@@ -5,8 +5,6 @@ device has, so nobody answers. If it comes back, this device lets multicast out 
 network carries it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

@@ -1,7 +1,5 @@
 """Saves listing the interfaces again while the system reports no change. Adapter."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time

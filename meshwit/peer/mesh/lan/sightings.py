@@ -4,8 +4,6 @@ Anybody on the network can announce anything. So a sighting is only a hint where
 number of sightings and the rate of reports are limited.
 """
 
-from __future__ import annotations
-
 import hashlib
 import ipaddress
 import re

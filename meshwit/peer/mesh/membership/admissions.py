@@ -1,7 +1,5 @@
 """Admit new devices: pending requests, codes and tokens. Shell."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -3,8 +3,6 @@
 Claims spread by gossip, which relays records of any topic; older releases relay but ignore them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

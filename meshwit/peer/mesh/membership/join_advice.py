@@ -1,7 +1,5 @@
 """Explains why a device could not join, and what helps. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

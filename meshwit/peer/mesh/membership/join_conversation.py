@@ -1,7 +1,5 @@
 """Run one join exchange: relay messages between a `trust.joining` state machine and its stream."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Protocol

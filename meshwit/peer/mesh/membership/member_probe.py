@@ -4,11 +4,9 @@ An address says nothing about who is behind it. One member has several, several 
 lead nowhere from here. So all are tried at once, and peers are identified by the keys that they prove in TLS.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, NamedTuple, Self, TypeAlias
+from typing import Final, NamedTuple, Self
 
 from meshwit.model.ids import PeerId
 from meshwit.peer.transport.addresses import Address, format_address, is_nearby
@@ -21,9 +19,9 @@ ANSWER_S: Final = 3.5
 LOOK_EVERY_S: Final = 0.1
 """Interval at which a running probe looks for new hints."""
 
-Hint: TypeAlias = Sequence[Address]
+type Hint = Sequence[Address]
 """Addresses at which one member is said to listen."""
-HintSource: TypeAlias = Callable[[], Iterable[Hint]]
+type HintSource = Callable[[], Iterable[Hint]]
 
 
 class AnsweringPeer(NamedTuple):

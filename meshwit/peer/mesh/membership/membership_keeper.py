@@ -5,8 +5,6 @@ expelled. Expulsions and new secrets, local or remote, update it. Each change is
 disk allows.
 """
 
-from __future__ import annotations
-
 import hmac
 import os
 import time

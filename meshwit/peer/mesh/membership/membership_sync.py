@@ -6,12 +6,10 @@ carry it: a secret must not travel in datagrams that it is to seal, and an expul
 forgotten together with their owner.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias, assert_never
+from typing import Final, assert_never
 
 import msgspec
 
@@ -43,7 +41,7 @@ class Approve(msgspec.Struct, frozen=True, tag="approve", tag_field="type"):
     waiting: str
 
 
-Message: TypeAlias = Standing | Approve
+type Message = Standing | Approve
 _DECODER: Final = msgspec.msgpack.Decoder(Message)
 
 
@@ -90,7 +88,7 @@ class MembershipNews:
     def _receive(self, link: Link, raw: bytes) -> None:
         try:
             message = _DECODER.decode(raw)
-        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
             self._misbehaved(link.peer, "it sent malformed news of the membership")
             return
         match message:

@@ -5,8 +5,6 @@ another one. If several peers have met in both meshes, they move one by one whil
 direction: to the mesh with the lowest hash.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshwit.peer.mesh.lan.sightings import Sighting

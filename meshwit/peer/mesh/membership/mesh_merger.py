@@ -1,8 +1,6 @@
 """Merges meshes founded at the same time: moves this peer to the other one if `membership.merge_decision` says so.
 Shell."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, Final

@@ -4,8 +4,6 @@ Tries in order: a saved membership; an invite; a member among the user's other p
 requesting admission from each one while the owner may type a code; a new mesh.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

@@ -6,8 +6,6 @@ An outdated host must not keep a member from the others, and an open mesh may st
 alone in a closed mesh is checked. Any other starts at once, and its `MemberFinder` reports the host.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """Announce devices awaiting admission, so that any member can approve them. Shell."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

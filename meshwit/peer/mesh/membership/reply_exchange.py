@@ -1,7 +1,5 @@
 """The joiner's side of an exchange of codes, for a token whose members all sit behind NAT. Shell."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import NamedTuple

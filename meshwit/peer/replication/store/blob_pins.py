@@ -1,7 +1,5 @@
 """Pins the blobs that stored jobs refer to, so that they are not evicted before the jobs are deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Protocol
 

@@ -1,10 +1,7 @@
 """Keep a history of the owner's finished jobs, even after their results are deleted. Shell."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
-from typing import TypeVar
 
 from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.peer_contributions import JobAccount
@@ -12,8 +9,6 @@ from meshwit.peer.replication.records import EndRecord, JobSpec
 from meshwit.peer.replication.store.history_store import HistoryStore, PastJob
 from meshwit.peer.replication.store.store_service import StoreService
 from meshwit.peer.replication.store.store_thread import StoreThread
-
-T = TypeVar("T")
 
 
 class HistoryService:
@@ -67,7 +62,7 @@ class HistoryService:
         """What is remembered of a job whose results are gone. Raises LookupError."""
         return await self.ask(lambda past: past.find(job))
 
-    async def ask(self, question: Callable[[HistoryStore], T]) -> T:
+    async def ask[T](self, question: Callable[[HistoryStore], T]) -> T:
         """Query the history on its thread. Raises LookupError."""
         if self.past is None:
             raise LookupError("this peer remembers no jobs")

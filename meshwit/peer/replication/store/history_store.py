@@ -5,8 +5,6 @@ evicted first. They are written when a job finishes, to a file separate from the
 file is recreated, since nothing depends on it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import re

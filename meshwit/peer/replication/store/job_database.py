@@ -4,8 +4,6 @@
 left as it is.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from pathlib import Path

@@ -6,8 +6,6 @@ only record of the `SUBMITTED` log. Functions raise sqlite3.Error; `job_database
 file is corrupt.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from collections.abc import Callable, Iterator, Sequence

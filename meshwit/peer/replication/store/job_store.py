@@ -9,13 +9,11 @@ A committed write outlives the process. A power cut may undo the latest ones, ne
 `synchronous=NORMAL`). One process holds the file and makes one call at a time, from any thread.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sqlite3
 from collections.abc import Callable, Sequence, Set
 from pathlib import Path
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import msgspec
 
@@ -47,7 +45,6 @@ BYTES_MAX: Final = 4 * 1024**3
 """Limit for all jobs together. Above it jobs that have ended are deleted, the oldest first."""
 ASIDE_MAX: Final = 3
 """Number of damaged files that are kept: the first ones and the latest."""
-_T = TypeVar("_T")
 
 
 class StoreError(Exception):
@@ -343,10 +340,10 @@ class JobStore:
 
         self._run(whole, "written")
 
-    def _read(self, work: Callable[[job_database.Database], _T]) -> _T:
+    def _read[T](self, work: Callable[[job_database.Database], T]) -> T:
         return self._run(work, "read")
 
-    def _run(self, work: Callable[[job_database.Database], _T], done: str) -> _T:
+    def _run[T](self, work: Callable[[job_database.Database], T], done: str) -> T:
         """Run `work`; if the file is damaged, run it again on a new file. `done` is the participle in the message."""
         if self._closed:
             raise StoreError("the job journal on this device is closed")
@@ -362,7 +359,7 @@ class JobStore:
         except sqlite3.Error as error:
             raise StoreError(f"the job journal on this device cannot be {done}: {error}") from error
 
-    def _attempt(self, work: Callable[[job_database.Database], _T]) -> _T:
+    def _attempt[T](self, work: Callable[[job_database.Database], T]) -> T:
         if self._db is None:
             self._db = self._open()
         db = self._db

@@ -4,8 +4,6 @@ The next leader starts from the records before that point. It receives later wor
 and records it again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,11 +1,9 @@
 """Read a job's history from disk for its next leader: command results by path, item results by path and item.
 Adapter."""
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import psutil
@@ -38,9 +36,6 @@ READ_BYTES_MAX: Final = 32 * 1024 * 1024
 TRIES_MAX: Final = 8
 """Limit for reading a history again. A damaged record that is found on the way cuts its log, and so changes the
 view."""
-
-
-_T = TypeVar("_T")
 
 
 class RecordsTooLargeError(StoreError):
@@ -144,7 +139,7 @@ def read_replay(store: JobStorage, job: str) -> Replay:
     return retry_on_corruption(job, lambda: _replay_once(store, job))
 
 
-def retry_on_corruption(job: str, read: Callable[[], _T]) -> _T:
+def retry_on_corruption[T](job: str, read: Callable[[], T]) -> T:
     """Read a job's records, retrying if some turn out to be corrupt. Raises StoreError."""
     for _ in range(TRIES_MAX):
         try:

@@ -3,8 +3,6 @@
 For ended jobs only the fields for lists stay in memory (`JobSpec.listed`); the rest is read from disk on request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable, Sequence

@@ -1,17 +1,14 @@
 """Runs all calls to the job store in one thread, in order. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 from meshwit.peer.replication.store.job_store import JobStorage, StoreError
 
-T = TypeVar("T")
 _log = logging.getLogger(__name__)
 
 
@@ -57,11 +54,11 @@ class StoreThread:
     def _open(self) -> None:
         self._store = self._open_store()  # assigned in the thread, so that `close` finds it after a cancelled `open`
 
-    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def run[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Call a function in the thread, after all earlier calls, and wait for its result."""
         return await self._loop.run_in_executor(self._thread, function, *arguments)
 
-    def start(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
+    def start[T](self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         """Call a function in the thread, after all earlier calls, without waiting."""
         return self._loop.run_in_executor(self._thread, function, *arguments)
 

@@ -1,7 +1,5 @@
 """Makes this peer's side of every handshake. Shell."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -1,7 +1,5 @@
 """User-facing explanations of handshake failures. Core."""
 
-from __future__ import annotations
-
 import msgspec
 
 from meshwit.peer.transport.handshake.messages import Refusal

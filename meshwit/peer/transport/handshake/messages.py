@@ -4,9 +4,7 @@ Unknown fields are ignored, and missing ones have defaults. New fields need a de
 `Hello` and `Refusal` must stay readable for ever: without them peers cannot compare versions.
 """
 
-from __future__ import annotations
-
-from typing import Annotated, Final, Literal, TypeAlias
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -15,10 +13,10 @@ PROTOCOL: Final = 1
 """This peer speaks the versions from PROTOCOL_MIN to PROTOCOL."""
 NONCE_BYTES: Final = 32
 
-Purpose: TypeAlias = Literal["member", "join"]
-_Key: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
-_Nonce: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=NONCE_BYTES, max_length=NONCE_BYTES)]
-_Version: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=65535)]
+type Purpose = Literal["member", "join"]
+type _Key = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
+type _Nonce = Annotated[bytes, msgspec.Meta(min_length=NONCE_BYTES, max_length=NONCE_BYTES)]
+type _Version = Annotated[int, msgspec.Meta(ge=0, le=65535)]
 
 
 class About(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -86,4 +84,4 @@ class Refusal(msgspec.Struct, frozen=True, tag="refusal", tag_field="type"):
     name: str = ""
 
 
-Message: TypeAlias = Hello | Challenge | Proof | HandshakeAccepted | Refusal
+type Message = Hello | Challenge | Proof | HandshakeAccepted | Refusal

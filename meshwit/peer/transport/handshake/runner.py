@@ -1,7 +1,5 @@
 """Runs a handshake on a connection. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import assert_never

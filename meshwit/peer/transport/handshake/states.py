@@ -18,13 +18,11 @@ salted hash of the mesh id. The client shows its chain only to a server that has
 to join proves its key alone, and is shown no chain.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Callable
 from enum import Enum, auto
-from typing import Final, Protocol, TypeAlias, assert_never
+from typing import Final, Protocol, assert_never
 
 import msgspec
 
@@ -97,7 +95,7 @@ class Proved(msgspec.Struct, frozen=True):
     replaces: bytes = b""
 
 
-Effect: TypeAlias = SendPayload | Proved | HandshakeFailed
+type Effect = SendPayload | Proved | HandshakeFailed
 
 
 class HandshakeState(Enum):
@@ -150,7 +148,7 @@ class _HandshakeSide:
         """Handles a payload of the HANDSHAKE channel."""
         try:
             message: Message = _DECODER.decode(payload)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             return self._refuse("protocol", "the handshake message is malformed")
         if not isinstance(message, EXPECTED[self.state]):
             return self._refuse("protocol", f"{type(message).__name__} came out of turn")

@@ -1,7 +1,5 @@
 """Explain how this device and its members are reached, and what to do about NAT. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -3,11 +3,9 @@
 Older peers ignore the channel. A peer shows that it knows it by sending a `PathStatus` on each new link.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import msgspec
 
@@ -18,9 +16,9 @@ PUBLIC_TOPIC: Final = "public"
 """The gossip topic of a member's public addresses."""
 PUBLIC_MAX: Final = 4
 
-_Host: TypeAlias = Annotated[str, msgspec.Meta(max_length=HOST_LENGTH_MAX)]
-_Port: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=PORT_MAX)]
-_Ticket: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=64)]
+type _Host = Annotated[str, msgspec.Meta(max_length=HOST_LENGTH_MAX)]
+type _Port = Annotated[int, msgspec.Meta(ge=0, le=PORT_MAX)]
+type _Ticket = Annotated[bytes, msgspec.Meta(max_length=64)]
 
 
 class PathStatus(msgspec.Struct, frozen=True, tag="status", omit_defaults=True):
@@ -60,7 +58,7 @@ class AskDial(msgspec.Struct, frozen=True, tag="dial"):
     """Asks the receiver to replace a relayed link by dialling the sender's known addresses."""
 
 
-Question: TypeAlias = AskDialBack | AskRelay | AskPunch | AskDial
+type Question = AskDialBack | AskRelay | AskPunch | AskDial
 
 
 class PathRequest(msgspec.Struct, frozen=True, tag="request"):
@@ -100,7 +98,7 @@ class Forwarded(msgspec.Struct, frozen=True, tag="forwarded"):
     message: PathRequest | PathReply
 
 
-Message: TypeAlias = PathStatus | PathRequest | PathReply | RelayCall | Forward | Forwarded
+type Message = PathStatus | PathRequest | PathReply | RelayCall | Forward | Forwarded
 
 _DECODER: Final[msgspec.msgpack.Decoder[Message]] = msgspec.msgpack.Decoder(Message)
 _MALFORMED: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)

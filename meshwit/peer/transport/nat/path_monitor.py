@@ -4,8 +4,6 @@ On a slow uplink, heartbeats wait behind data for many seconds. So any received 
 ends ping regularly so that some always arrive. Gossip, leases and the scheduler trust such a link while it is up.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from typing import Final

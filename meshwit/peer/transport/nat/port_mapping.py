@@ -1,7 +1,5 @@
 """Lease a TCP port on the router by UPnP, if the owner asks for it. Adapter for `async-upnp-client`."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import socket

@@ -4,8 +4,6 @@ An **outside** host is where this device's connections appear to come from. A **
 its owner declared it, the router mapped it, or a member at another site proved it by dialling back.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ Each circuit has its own TCP connections, so it neither delays the relay's links
 dials, and sees only TLS records.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Limit the connections and the rate of a relay. Core."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from typing import Final

@@ -1,7 +1,5 @@
 """Choose relays, the members to stay linked to, and the attempts to replace a relayed link. Core."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Ping the links to other sites, and end those that fall silent. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ A token names its issuer's outside host. The joiner answers with its own host an
 ports that follow from that id. A reply code is not secret and admits nobody: the joiner still has to prove its token.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from typing import Final, NamedTuple

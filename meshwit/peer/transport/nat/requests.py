@@ -1,7 +1,5 @@
 """Requests and replies on the NETWORK channel, directly or through one other member. Shell."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Mapping

@@ -6,13 +6,11 @@ a time, so that two direct connections never compete: punching, dialling, and as
 Punching is TCP simultaneous open from fresh ports. It needs routers that preserve the source port.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import Any, Final, Protocol, TypeAlias, assert_never
+from typing import Any, Final, Protocol, assert_never
 
 import msgspec
 
@@ -40,7 +38,7 @@ from meshwit.peer.transport.nat.relay import Relay
 from meshwit.peer.transport.nat.relay_choice import RelayCandidate, choose_relays, punch_hosts, upgrade_pause_s
 from meshwit.peer.transport.nat.requests import PathRequests
 
-Spawn: TypeAlias = Callable[[Coroutine[Any, Any, object]], None]
+type Spawn = Callable[[Coroutine[Any, Any, object]], None]
 
 PUNCH_S: Final = 3.5
 """Time for one punch: the first SYN and two retransmissions."""

@@ -10,8 +10,6 @@ A segment that the reader may still map when the link ends is never written agai
 removed by peers that were linked to it, and by the next that starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import os

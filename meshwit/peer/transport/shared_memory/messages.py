@@ -4,10 +4,8 @@ Each side offers its folder, and proves that the folder is its own. A peer that 
 Peers of an earlier version do not have this channel, and ignore its frames.
 """
 
-from __future__ import annotations
-
 import hashlib
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import msgspec
 from msgspec import Meta
@@ -21,7 +19,7 @@ PROOF_BYTES: Final = 32
 NAMES_MAX: Final = 4096
 """Segments in one message."""
 
-Proof: TypeAlias = Annotated[bytes, Meta(min_length=PROOF_BYTES, max_length=PROOF_BYTES)]
+type Proof = Annotated[bytes, Meta(min_length=PROOF_BYTES, max_length=PROOF_BYTES)]
 
 
 class MemoryOffer(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -52,7 +50,7 @@ class MemoryFreed(msgspec.Struct, frozen=True, array_like=True, tag=3):
     names: Annotated[list[Annotated[str, Meta(max_length=100)]], Meta(max_length=NAMES_MAX)]
 
 
-Message: TypeAlias = MemoryOffer | MemoryProof | MemoryFreed
+type Message = MemoryOffer | MemoryProof | MemoryFreed
 
 _decoder: Final[msgspec.msgpack.Decoder[Message]] = lazy_object(lambda: msgspec.msgpack.Decoder(Message))
 
@@ -66,7 +64,7 @@ def decode(payload: bytes) -> Message | None:
     """The message; None if the payload is malformed."""
     try:
         return _decoder.decode(payload)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return None
 
 

@@ -4,8 +4,6 @@ Only this user can enter it, and it holds a secret. A folder named by another pe
 for such folders, belongs to this user and is closed to all others. So no peer can make this one read any other file.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import secrets

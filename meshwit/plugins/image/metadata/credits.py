@@ -1,9 +1,7 @@
 """Merge the metadata of combined images, and report lost credits."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.metadata.exif import (
@@ -19,7 +17,7 @@ from meshwit.plugins.image.metadata.keywords import credits_in_xmp, generated_in
 if TYPE_CHECKING:
     from meshwit.plugins.image.file_formats import PillowImage
 
-ImageInfo: TypeAlias = Mapping[Any, Any]
+type ImageInfo = Mapping[Any, Any]
 """`exif` and `xmp`, as returned by `preserved_info`."""
 _PLAIN_COLORS_MAX: Final = 4096
 _NAMED_MAX: Final = 4

@@ -1,7 +1,5 @@
 """Determine when a photo or video was taken."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 from pathlib import Path

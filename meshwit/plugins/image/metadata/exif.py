@@ -4,8 +4,6 @@ Orientation, dimensions, preview and maker notes are dropped: pixels are upright
 file.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

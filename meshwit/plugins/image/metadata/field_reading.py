@@ -1,7 +1,5 @@
 """Metadata for sorting and selecting photos: camera, exposure, rating, keywords."""
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final

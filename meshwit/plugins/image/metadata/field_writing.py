@@ -1,7 +1,5 @@
 """Writes captions, credits, keywords and ratings into a photo, in place of all fields that had them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Replace a JPEG's metadata without re-encoding, which would lose quality."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final

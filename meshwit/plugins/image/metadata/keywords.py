@@ -3,8 +3,6 @@
 Only fields that remain valid after a pixel edit are kept; the others describe how to develop the original.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate
@@ -342,7 +340,7 @@ def _parse(data: bytes) -> list[ElementTree.Element]:
         return []  # a packet needs no declarations; those of entities could fill the memory
     try:
         root = ElementTree.fromstring(data.strip(b"\0 \r\n\t"))
-    except (ElementTree.ParseError, ValueError):
+    except ElementTree.ParseError, ValueError:
         return []  # the image is usable even with damaged metadata
     return [each for whole in root.iter(f"{{{_RDF}}}RDF") for each in whole.findall(f"{{{_RDF}}}Description")]
 

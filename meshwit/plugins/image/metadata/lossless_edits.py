@@ -1,7 +1,5 @@
 """Change an image's metadata without changing its pixels."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

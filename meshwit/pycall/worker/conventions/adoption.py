@@ -1,7 +1,5 @@
 """Decides which of Python's functions must be replaced for a caller."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Makes Python's file functions find the file that a path means to the caller, and list folders in its order."""
 
-from __future__ import annotations
-
 import errno
 import glob
 import inspect

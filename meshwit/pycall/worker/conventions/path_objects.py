@@ -4,12 +4,9 @@ Python cannot create the caller's `Path` class here. So this device's class lear
 match and print paths, from the pure class of that system.
 """
 
-from __future__ import annotations
-
 import operator
 import os
 import posixpath
-import sys
 from functools import lru_cache, wraps
 from pathlib import Path, PurePath, PurePosixPath, PureWindowsPath
 from typing import Any, Final
@@ -68,10 +65,7 @@ def install(folder: str) -> None:
     _DevicePath.__hash__, _DevicePath.__str__ = hash_path, _spell
     _adapt_anchors()
     _adapt_pure_path()
-    if sys.version_info < (3, 12):
-        _adapt_flavour()
-    else:
-        _adapt_methods()
+    _adapt_methods()
 
 
 @lru_cache(1 << 16)
@@ -164,14 +158,3 @@ def _adapt_methods() -> None:
         setattr(_DevicePath, "parser" if hasattr(_DevicePath, "parser") else "_flavour", parser)
     _DevicePath.__init__ = accept_backslashes
     _DevicePath.glob, _DevicePath.rglob = search(_DevicePath.glob), search(_DevicePath.rglob)
-
-
-def _adapt_flavour() -> None:
-    """Python 3.11 parses paths and compiles patterns in a private object, and has no argument for letter case."""
-    flavour = _DevicePath._flavour
-    _DevicePath._flavour = adapted = type(flavour)()
-    parse = adapted.parse_parts
-    if CALLER_PATHS is not posixpath:
-        adapted.splitroot = _split_root
-    adapted.compile_pattern = _CallerPath._flavour.compile_pattern
-    adapted.parse_parts = lambda parts: parse(list(map(to_device, parts)))

@@ -1,7 +1,5 @@
 """Replaces built-in functions in a way that their users do not notice."""
 
-from __future__ import annotations
-
 import builtins
 import gc
 import io
@@ -10,9 +8,9 @@ import sys
 from collections.abc import Callable, Mapping
 from functools import update_wrapper
 from types import ModuleType
-from typing import Any, TypeAlias
+from typing import Any
 
-Function: TypeAlias = Callable[..., Any]
+type Function = Callable[..., Any]
 
 
 class _Replacement(staticmethod):  # type: ignore[type-arg]

@@ -5,8 +5,6 @@ when they were imported, so they get this device's separator, as in `C:/data`, a
 by the rules of this device names a place on it, and keeps its spelling for everyone.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import importlib
 import ntpath

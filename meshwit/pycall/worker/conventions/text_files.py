@@ -1,7 +1,5 @@
 """Gives text files the caller's default encoding and line ends. Python has no setting for either after its start."""
 
-from __future__ import annotations
-
 import abc
 import codecs
 import io

@@ -1,7 +1,5 @@
 """Saves what the calls of one job are about to change in this worker process, and writes their `call_log`."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
@@ -242,7 +240,7 @@ class CallJournal:
             return
         try:
             at_ns, state = time.time_ns(), read_state(file)
-        except (OSError, ValueError):  # the operation itself fails for the same reason
+        except OSError, ValueError:  # the operation itself fails for the same reason
             return
         if state is None:
             if change is not Change.MOVE and file not in self._running:
@@ -327,7 +325,7 @@ class CallJournal:
             if is_link or parent not in self._real_folders:
                 self._real_folders[parent] = os.path.realpath(parent)
             return os.path.join(self._real_folders[parent], last)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return ""
 
     def _name(self, file: str) -> bytes:

@@ -3,8 +3,6 @@
 Until a call is about to change a file, there is no audit hook, and nothing else is loaded; see `first_change`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -4,8 +4,6 @@ A hook cannot be removed, and makes each `id()` several times slower, so `copy.d
 only compute should not pay for that. So the functions that lead to a change are replaced, and the first use adds it.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Container

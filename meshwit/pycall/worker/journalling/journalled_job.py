@@ -1,7 +1,5 @@
 """Names a journal, without loading the modules that write one."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -3,8 +3,6 @@
 Their reading functions stay as they are, and so do all arguments.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

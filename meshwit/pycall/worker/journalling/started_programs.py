@@ -3,8 +3,6 @@
 The second part keeps `undo` from removing an archive or a converted file whose source is gone, and was not saved.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import itertools

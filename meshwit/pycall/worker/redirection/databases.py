@@ -1,7 +1,5 @@
 """Lets SQLite read a caller's database like any other file, and reports a statement that would change it."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -1,7 +1,5 @@
 """Makes the functions that tell where a file is answer with the caller's paths."""
 
-from __future__ import annotations
-
 import ntpath
 import os
 import posixpath

@@ -3,8 +3,6 @@
 They are still imported from their unpacked archive. Python itself finds that copy under the caller's path too.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -117,6 +115,6 @@ def _exists(path: str, lstat: Callable[[str], object] = os.lstat) -> bool:
     """It keeps the original `lstat`, which the guard does not see."""
     try:
         lstat(path)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True

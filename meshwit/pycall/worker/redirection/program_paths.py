@@ -1,7 +1,5 @@
 """Gives a subprocess the stand-ins for the caller's paths, and puts the caller's paths back into what it prints."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

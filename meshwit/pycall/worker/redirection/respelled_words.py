@@ -1,7 +1,5 @@
 """Checks that a program has used the stand-ins that it was given. In `grep /data/a.txt log`, the path is only text."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

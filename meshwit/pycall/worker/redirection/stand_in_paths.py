@@ -1,7 +1,5 @@
 """Translates between a caller's absolute paths and those of their stand-ins on this device. It uses no files."""
 
-from __future__ import annotations
-
 import ntpath
 import os
 import posixpath

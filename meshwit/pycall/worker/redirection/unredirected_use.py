@@ -8,8 +8,6 @@ The same holds for a program that the call starts. There, even a path that Pytho
 the program's variables, in its input, or in a file that the call has written before.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import itertools

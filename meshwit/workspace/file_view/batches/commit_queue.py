@@ -1,7 +1,5 @@
 """Holds the changes of short Python calls, so that one exchange commits those of a whole batch."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

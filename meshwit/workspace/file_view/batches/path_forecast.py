@@ -4,8 +4,6 @@ If the task with the word `in/7.png` has used `out/7.jpg`, and the one before it
 with `in/8.png` will use `out/8.jpg`. A wrong forecast costs only traffic.
 """
 
-from __future__ import annotations
-
 import itertools
 import stat
 from collections.abc import Container, Iterator, Mapping

@@ -1,7 +1,5 @@
 """What the task loop of a worker process and the file view of its tasks know of each other."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, ClassVar, Final
 

@@ -1,17 +1,15 @@
 """Finds the *words* of tasks that have not started: the strings and numbers from which they may build paths."""
 
-from __future__ import annotations
-
 import io
 import itertools
 import os
 import pickle
 from collections.abc import Callable, Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from meshwit.workspace.file_view.batches.slot_batch import SlotBatch
 
-Words: TypeAlias = list[bytes]
+type Words = list[bytes]
 WORDS_MAX: Final = 32
 TASKS_MAX: Final = 1024
 PICKLE_BYTES_MAX: Final = 16 * 1024

@@ -1,7 +1,5 @@
 """The blocks of other devices' files that this device has fetched. Its peer stores them, and its views read them."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

@@ -4,8 +4,6 @@ A device counts as a holder from the moment it asks, and answers others when its
 referred to devices that asked before it, so no two wait for each other.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Iterable

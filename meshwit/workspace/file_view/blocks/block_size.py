@@ -1,7 +1,5 @@
 """Defines the unit in which views fetch and cache the contents of files."""
 
-from __future__ import annotations
-
 from typing import Final
 
 BLOCK_BYTES: Final = 128 * 1024

@@ -1,7 +1,5 @@
 """Applies the live files of running tasks on the caller's device, through the journal and without validation."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """Reports the requests that change a view to its `LivePublisher`."""
 
-from __future__ import annotations
-
 import sys
 from typing import TYPE_CHECKING
 

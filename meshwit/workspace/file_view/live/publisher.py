@@ -11,8 +11,6 @@ Nothing says whether a file is a log or a checkpoint, so what is done to it deci
 - **A removal** waits for the next finished file, since a program may remove a checkpoint before it writes the next.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os
@@ -261,7 +259,7 @@ class LivePublisher:
         try:
             self._send_growth(time.monotonic() - TICK_S)
             self._send_finished([path for path in self._pending if self._files[path].is_finished], removes=removes)
-        except (ViewFaultError, OSError):
+        except ViewFaultError, OSError:
             self._retry_at = time.monotonic() + RETRY_S
 
     def _send_rest(self, *, has_succeeded: bool, has_processes: bool) -> None:

@@ -3,8 +3,6 @@
 The stamps describe the versions that the call was shown, whatever has happened to the caller's files since.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat
@@ -108,7 +106,7 @@ class ViewedStamps:
     def _exists(self, path: bytes) -> bool:
         try:
             return self._source.status(path) is not None
-        except (OSError, ViewFaultError):
+        except OSError, ViewFaultError:
             return False
 
 

@@ -4,8 +4,6 @@ An environment may lack bytecode, as uv leaves it. The files that Python then st
 device, so that a module is compiled once and not by every run.
 """
 
-from __future__ import annotations
-
 import errno
 import itertools
 import os

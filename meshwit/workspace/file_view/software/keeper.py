@@ -1,7 +1,5 @@
 """The process that keeps the software mounts of a device. A fork server starts it when the first view asks."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

@@ -1,7 +1,5 @@
 """A view's end of its connection to the keeper of software mounts."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -1,11 +1,9 @@
 """What a slot's view and the keeper of software mounts exchange."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -122,7 +120,7 @@ class TaskNotice(msgspec.Struct, frozen=True, tag=5):
     is_persistent: bool = False
 
 
-SoftwareMessage: TypeAlias = BeginTask | JoinMount | FinishTask | SharedFolders | SoftwareUse | TaskNotice
+type SoftwareMessage = BeginTask | JoinMount | FinishTask | SharedFolders | SoftwareUse | TaskNotice
 _decoder: Final = msgspec.msgpack.Decoder(SoftwareMessage)
 
 

@@ -1,7 +1,5 @@
 """One caller's software mount, and the views that use it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

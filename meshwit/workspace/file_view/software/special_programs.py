@@ -1,7 +1,5 @@
 """Recognizes the programs whose effects no request to a view would show."""
 
-from __future__ import annotations
-
 import stat
 import sys
 from typing import TYPE_CHECKING
