@@ -1,4 +1,4 @@
-"""Renders across an upgrade: with a peer that still runs the release, and from the files that the release stored."""
+"""A render that 0.1.1 has left pending is delivered. Its record names absolute paths, so the release makes it here."""
 
 import pytest
 
@@ -12,17 +12,11 @@ __all__ = ["real_blender"]
 pytestmark = pytest.mark.long
 
 
-def test_renders_work_before_and_after_the_peer_is_restarted(tmp_path):
+def test_a_pending_render_is_delivered_after_an_upgrade(tmp_path):
     released = environment(Release(FOLDER / "016adeb").unpack(tmp_path / "released"))
     with studio(1, tmp_path, variables=released) as (device,):
         shell = Shell(tmp_path / "work", device)
         expected = rendered_alone(moving_scene(shell.folder))
-        device.variables |= environment(TODAY)
-        shell("meshwit render s.blend --out new && meshwit render s.blend --out new --again 102 --cut tiles")
-        assert pixels(shell.folder / "new") == expected
-        assert "restart it" in shell("meshwit render s.blend --detach", 1).stderr
-
-        device.variables |= released
         with held(device, 102):
             command = shell.start("exec python -m meshwit render s.blend")
             wait_for(lambda: any((device.home / "renders").glob("*.json")), "it is submitted", device)

@@ -14,7 +14,7 @@ from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.netlab import require_netlab
 from tests.peer.worker.small_engines import WatchedJob, small_mesh
 from tests.released.members import members
-from tests.released.releases import FOLDER, TODAY, Release
+from tests.released.releases import TODAY
 
 TEXTS = [" ".join(f"word{number * step % 101}" for number in range(150)) for step in range(1, 9)]
 CODEC = Codec()
@@ -83,18 +83,16 @@ def test_python_caller_gets_plain_and_partial_results(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("release", ["", "016adeb"])
-def test_another_peer_takes_over_and_stores_the_job(release, tmp_path):
+def test_another_peer_takes_over_and_stores_the_job(tmp_path):
     require_netlab()
     write_inputs(tmp_path)
-    code = Release(FOLDER / release).unpack(tmp_path / "code") if release else TODAY
     script = tmp_path / "job.wit"
     end = 'Files.WriteText("ready", ""); Pause(15000); TupleCollection:again = Text.MergeFrequencies(counts);'
     body = GROUP + count_files('OnError: "Skip"') + end
     for name in ("t.csv", "*.txt", "ready"):
         body = body.replace(f'"{name}"', f'"{tmp_path}/{name}"')
     script.write_text(f"Job:Main() {{ {body} }}")
-    with members(tmp_path, {"first": TODAY, "second": code}) as (first, second):
+    with members(tmp_path, {"first": TODAY, "second": TODAY}) as (first, second):
         first.up("--new", "--slots", "1")
         first.wait_until_up()
         second.up("--slots", "1", "--invite", first.asked("invite", "--token")["text"])

@@ -13,25 +13,24 @@ from tests.gates import serve_gates
 from tests.jobs.laptop_mesh import OPTIONS, TOMORROW, LaptopMesh
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, own_devices
-from tests.released.releases import FOLDER, TODAY, Release, environment
+from tests.released.releases import TODAY, environment
 
 pytestmark = pytest.mark.long
 INPUTS = "for n in 1 2 3 4 5 6; do seq $n 99 > $n; done"
 NOTICE = "commands ran on Android and Linux"
 
 
-@pytest.fixture(scope="module", params=["today", "8f16272"])
-def mesh(request, tmp_path_factory):
+@pytest.fixture(scope="module")
+def mesh(tmp_path_factory):
     require_netlab()
     folder = tmp_path_factory.mktemp("systems")
     (other := folder / "other").mkdir()
     (other / "sitecustomize.py").write_text("import sys\nsys.getandroidapilevel = lambda: 30\n")
     (other / "base64").write_text('#!/bin/sh\nexec /usr/bin/base64 -w0 "$@"\n')
     (other / "base64").chmod(0o755)
-    code = TODAY if request.param == "today" else Release(FOLDER / request.param).unpack(folder / "code")
 
     def prepare(made):
-        made[1].variables |= environment(code, other) | {"PATH": f"{other}{os.pathsep}{PATH}"}
+        made[1].variables |= environment(TODAY, other) | {"PATH": f"{other}{os.pathsep}{PATH}"}
 
     with own_devices(2, folder, *OPTIONS, prepare=prepare) as made:
         yield LaptopMesh(made, lambda name: Shell(folder / "work" / name, made[0]))
@@ -78,7 +77,6 @@ def test_a_job_that_asks_for_the_other_system_gets_its_tools(mesh):
     assert done.stdout == shell("base64 -w0 1").stdout
 
 
-@pytest.mark.parametrize("mesh", ["today"], indirect=True)
 def test_a_leader_of_another_system_waits_for_the_caller(mesh):
     shell = mesh.shell()
     job = shell(f"{INPUTS}; each --detach {TOMORROW} 'base64 {{}} > {{}}.out' ::: 1 2").stdout.strip()

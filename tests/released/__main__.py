@@ -1,7 +1,7 @@
 """Adds a release to the tests: `python -m tests.released COMMIT`, on Linux as root, with network namespaces.
 
-It builds the code of that commit, notes its surfaces, and has three devices leave the homes that later versions must
-open. About two minutes; then look at the new folder and commit it.
+It builds the code of that commit, and records its surfaces and the data that later versions must open. The surfaces
+replace those of the release before. About two minutes; then look at the new folder and commit it.
 """
 
 import argparse
@@ -13,8 +13,8 @@ import tempfile
 from pathlib import Path
 
 from tests.netlab import missing
-from tests.released import stored_home
-from tests.released.releases import FOLDER, SURFACES, TODAY, Release, surface_of
+from tests.released import stored_home, stored_jobs
+from tests.released.releases import FOLDER, PICKLES, SURFACES, TODAY, Release, latest_release, run_pickles, surface_of
 
 
 def git(*words: str) -> str:
@@ -26,7 +26,7 @@ def build(commit: str, work: Path, into: Path) -> None:
     """Make a wheel of a commit, with the time of that commit, so that it is the same each time."""
     archive, source = work / "source.tar", work / "source"
     git("archive", "-o", str(archive), commit)
-    stored_home.extract_archive(archive, source)
+    shutil.unpack_archive(archive, source)
     subprocess.run(
         [sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "-w", str(into), str(source)],
         env={**os.environ, "SOURCE_DATE_EPOCH": git("log", "-1", "--format=%ct", commit)},
@@ -54,7 +54,12 @@ def main() -> int:
         for name in SURFACES:
             (made.folder / f"{name}.txt").write_text(surface_of(code, name), encoding="utf-8")
         stored_home.store(made.folder, code, work)
+        stored_jobs.store(made.folder, code, work / "jobs")
+        run_pickles(code, "save", work, made.folder / PICKLES, made.folder / "python_api.txt")
+        previous = latest_release()
         shutil.copytree(made.folder, FOLDER / commit)
+    for name in SURFACES:
+        (previous.folder / f"{name}.txt").unlink()
     print(f"{FOLDER.relative_to(TODAY) / commit} is made; now: python -m pytest tests/released")
     return 0
 

@@ -4,8 +4,6 @@ As a script it prints the lines of the installed meshwit. The commands are read 
 whose layout depends on the libraries; exit codes are those that the help documents.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

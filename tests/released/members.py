@@ -1,4 +1,4 @@
-"""Devices of one mesh that run different versions of meshwit."""
+"""Devices that each run the meshwit of a given folder."""
 
 import json
 from collections.abc import Iterator, Mapping

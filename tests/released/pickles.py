@@ -1,13 +1,12 @@
 """Saves public objects with the meshwit that runs this script, or loads and checks those of another.
 
-python pickles.py save FILE [SURFACE]
+python pickles.py save FILE SURFACE
 python pickles.py check FILE
 """
 
-from __future__ import annotations
-
 import contextlib
 import inspect
+import lzma
 import pickle
 import pkgutil
 import re
@@ -64,28 +63,28 @@ def find_public_names(surface: Path) -> dict[str, object]:
     for name in set(re.findall(r"(?m)^[\w.:]+", surface.read_text(encoding="utf-8"))):
         with contextlib.suppress(AttributeError):
             value = pkgutil.resolve_name(name)
+            if name.startswith("meshwit.aio."):  # these are pickled by value
+                continue
             if (inspect.isclass(value) or inspect.isfunction(value)) and "." not in value.__qualname__:
                 found[name] = value
     return found
 
 
-def save(file: Path, surface: Path | None = None) -> None:
-    """Save scripts, and with the release's own `surface` also all that only later releases must load."""
+def save(file: Path, surface: Path) -> None:
     saved = {
         "script": meshwit.compile(SCRIPT, "saved.wit"),
         "custom": meshwit.compile("Job:Main() { Return(Maths.Triple(14)); }", registry=make_registry()),
+        "book": compile_book(),
+        "names": find_public_names(surface),
+        "outcome": meshwit.run(SCRIPT, 3),
+        "failure": meshwit.run("Job:Main(Int:n) { Return(1 / n); }", 0),
+        "errors": [meshwit.ParameterError("a"), meshwit.PeerError("b", "hint"), meshwit.TaskError("c", "trace")],
     }
-    if surface:
-        saved["book"] = compile_book()
-        saved["names"] = find_public_names(surface)
-        saved["outcome"] = meshwit.run(SCRIPT, 3)
-        saved["failure"] = meshwit.run("Job:Main(Int:n) { Return(1 / n); }", 0)
-        saved["errors"] = [meshwit.ParameterError("a"), meshwit.PeerError("b", "hint"), meshwit.TaskError("c", "trace")]
-    file.write_bytes(cloudpickle.dumps(saved))
+    file.write_bytes(lzma.compress(cloudpickle.dumps(saved)))
 
 
 def check(file: Path) -> None:
-    saved = pickle.loads(file.read_bytes())
+    saved = pickle.loads(lzma.decompress(file.read_bytes()))
     script = saved["script"]
     assert isinstance(script, meshwit.Program)
     assert (script.text, script.filename) == (SCRIPT, "saved.wit")
@@ -93,13 +92,10 @@ def check(file: Path) -> None:
     assert outcome.returned == [4, "ab"]
     with meshwit.Session(registry=make_registry()) as session:
         assert session.run(saved["custom"]).returned == [42]
-    if "book" not in saved:
-        return
     assert len(saved["book"]) > 100 and len(saved["names"]) > 50
     assert isinstance(script, saved["names"].pop("meshwit.Program"))
     for name, value in saved["names"].items():
-        is_pickled_by_value = name.startswith("meshwit.aio.")
-        assert is_pickled_by_value or value is pkgutil.resolve_name(name), name
+        assert value is pkgutil.resolve_name(name), name
     assert saved["outcome"].variables == outcome.variables
     assert saved["failure"].state is meshwit.JobState.FAILED and "zero" in saved["failure"].error.message
     parameter, peer, task = saved["errors"]
@@ -107,4 +103,5 @@ def check(file: Path) -> None:
 
 
 if __name__ == "__main__":
+    Path("user_maths.py").write_text(CONTROLLER, encoding="utf-8")
     {"save": save, "check": check}[sys.argv[1]](*map(Path, sys.argv[2:]))

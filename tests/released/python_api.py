@@ -1,11 +1,10 @@
-"""The Python names that programs can import from meshwit, a line each, and calls that a later version no longer takes.
+"""The Python names that the manual shows, a line each, and calls that a later version no longer takes.
 
 As a script it prints the lines of the installed meshwit. A line is a module, a name in it, a function or method with
 its signature, or `CLASS is a BASE`.
 """
 
-from __future__ import annotations
-
+import annotationlib
 import ast
 import dis
 import enum
@@ -13,32 +12,22 @@ import importlib
 import inspect
 from collections.abc import Iterator, Mapping
 from types import ModuleType
-from typing import Any, Final, TypeVar
+from typing import Any, Final, ParamSpec, TypeVar
 
 MODULES: Final = (
     "meshwit",
     "meshwit.aio",
-    "meshwit.bench.requirements",
-    "meshwit.client",
     "meshwit.control",
-    "meshwit.executor",
-    "meshwit.joblib_backend",
     "meshwit.lang.control",
     "meshwit.lazy",
-    "meshwit.outcome",
     "meshwit.plugins",
     "meshwit.plugins.annotations",
-    "meshwit.plugins.discovery",
-    "meshwit.plugins.image",
     "meshwit.plugins.matrices",
-    "meshwit.plugins.registry",
+    "meshwit.plugins.programs",
     "meshwit.plugins.structs",
-    "meshwit.plugins.text",
-    "meshwit.plugins.variables",
-    "meshwit.plugins.video",
-    "meshwit.streams",
     "meshwit.testing",
 )
+"""Those that the manual shows."""
 PROTOCOL_METHODS: Final = (
     "__call__",
     "__contains__",
@@ -93,7 +82,7 @@ def exported_names(module: ModuleType) -> list[str]:
                 names.add(name)
             case ast.Assign(targets=targets):
                 names |= {target.id for target in targets if isinstance(target, ast.Name)}
-    return [name for name in names if name[0] != "_" and not isinstance(getattr(module, name), TypeVar)]
+    return [name for name in names if name[0] != "_" and not isinstance(getattr(module, name), TypeVar | ParamSpec)]
 
 
 def described(path: str, value: Any) -> Iterator[str]:
@@ -119,7 +108,7 @@ def member_names(cls: type) -> set[str]:
     names: set[str] = set()
     for base in cls.__mro__:
         if base.__module__.partition(".")[0] == "meshwit":
-            names |= {*vars(base), *vars(base).get("__annotations__", ())}
+            names |= {*vars(base), *annotationlib.get_annotations(base, format=annotationlib.Format.STRING)}
             if inspect.isfunction(init := vars(base).get("__init__")):
                 names |= {each.argval for each in dis.get_instructions(init) if each.opname == "STORE_ATTR"}
     return {name for name in names if name[0] != "_" or name in PROTOCOL_METHODS}

@@ -1,12 +1,13 @@
-"""Released versions of meshwit, as the tests run them beside the code of today.
+"""What each release of meshwit has left for later versions to open. Each has a folder here, named by its commit:
 
-Each release has a folder here, named by its commit:
+    home.tar.gz      the homes of three devices; see `stored_home.py`
+    jobs.tar.gz      unfinished jobs; see `stored_jobs.py`
+    pickles.xz       public objects, as users save them; see `pickles.py`
+    *.whl            its code, if it stores data that cannot be moved; see `test_upgraded_device.py`
+    python_api.txt   the Python names that its manual shows, as `python_api.py` prints them
+    commands.txt     the same for `commands.py`
 
-    *.whl            the released code
-    python_api.txt   what `python_api.py` printed for it
-    commands.txt     the same of `commands.py`
-    messages.txt     the same of `messages.py`
-    home.tar.gz      homes of three devices that it made, see `stored_home.py`
+Only the latest release has the last two.
 """
 
 import os
@@ -20,8 +21,10 @@ from typing import Final, NamedTuple
 FOLDER: Final = Path(__file__).parent
 TODAY: Final = FOLDER.parents[1]
 """Where the code of today is, for `PYTHONPATH`."""
-SURFACES: Final = ("python_api", "commands", "messages")
+SURFACES: Final = ("python_api", "commands")
 HOME: Final = "home.tar.gz"
+JOBS: Final = "jobs.tar.gz"
+PICKLES: Final = "pickles.xz"
 LIMIT_S: Final = 120
 
 
@@ -49,7 +52,13 @@ class Release(NamedTuple):
 
 def releases() -> list[Release]:
     """All releases, by name."""
-    return [Release(each.parent) for each in sorted(FOLDER.glob("*/python_api.txt"))]
+    return [Release(each.parent) for each in sorted(FOLDER.glob(f"*/{HOME}"))]
+
+
+def latest_release() -> Release:
+    """The release whose surfaces today's code must offer."""
+    (surface,) = FOLDER.glob(f"*/{SURFACES[0]}.txt")
+    return Release(surface.parent)
 
 
 def environment(code: Path, *more: Path) -> dict[str, str]:
@@ -73,3 +82,10 @@ def surface_of(code: Path, name: str) -> str:
     if done.returncode:
         raise RuntimeError(f"{script.name} failed for {code}:\n{done.stderr}")
     return done.stdout
+
+
+def run_pickles(code: Path, action: str, folder: Path, *files: Path) -> None:
+    """Run `pickles.py` with the meshwit in `code`. It keeps its own files in `folder`."""
+    variables = os.environ | environment(code, folder) | {"MESHWIT_HOME": str(folder / "home")}
+    command = [sys.executable, str(FOLDER / "pickles.py"), action, *map(str, files)]
+    subprocess.run(command, env=variables, cwd=folder, timeout=LIMIT_S, check=True)

@@ -77,17 +77,10 @@ def files(value: Any) -> Iterator[dict[str, Any]]:
 # --- opening ---------------------------------------------------------------------------------------------------------
 
 
-def extract_archive(archive: Path, folder: Path) -> None:
-    """Python has filters only since 3.11.4, and later versions warn if none is chosen."""
-    with tarfile.open(archive) as packed:
-        packed.extraction_filter = getattr(tarfile, "data_filter", None)
-        packed.extractall(folder)
-
-
-def restore_homes(release: Path, folder: Path, devices: list[Member]) -> dict[str, Any]:
+def restore_homes(archive: Path, folder: Path, devices: list[Member]) -> dict[str, Any]:
     """Give devices the homes that a release stored; gives what to expect of them, with the time when they were made."""
-    extract_archive(release / HOME, folder)
-    with tarfile.open(release / HOME) as packed:
+    with tarfile.open(archive) as packed:
+        packed.extractall(folder)
         made_at = packed.getmember(EXPECTED).mtime
     for device in devices:
         for theirs, ours in PLACES.items():

@@ -1,11 +1,9 @@
 """Arrows take the steps, paths and random seeds that they took in release f2d1104, so that its jobs replay."""
 
-import os
-import subprocess
-import sys
-from pathlib import Path
-
-from tests.released.releases import FOLDER, TODAY, Release, environment
+from meshwit.lang.check.checker import compile_script
+from meshwit.lang.runtime.interpreter import Interpreter
+from meshwit.plugins.discovery import installed
+from tests.released.releases import FOLDER
 
 SCRIPT = """
 Job:Main()
@@ -23,27 +21,11 @@ Job:Main()
 }
 Job:Traced(Int:n) { Trace(n); Return(n + Random.Number()); }
 """
-RUNNER = """
-import sys
-from meshwit.lang.%schecker import compile_script
-from meshwit.lang.%sinterpreter import Interpreter
-from meshwit.plugins.discovery import installed
-job = Interpreter(compile_script(sys.argv[1], installed().offer), "Main", [])
-while job.ready:
-    for request in job.advance():
-        if hasattr(request, "path"):
-            print(request.path)
-print(job.returned, job._meter.steps, job.state.value)
-"""
 
 
-def test_steps_paths_and_seeds_are_stable(tmp_path: Path) -> None:
-    released = Release(FOLDER / "f2d1104").unpack(tmp_path / "code")
-    old, new = (
-        subprocess.check_output(
-            [sys.executable, "-c", RUNNER % packages, SCRIPT], env=os.environ | environment(code), text=True
-        )
-        for code, packages in ((released, ("", "")), (TODAY, ("check.", "runtime.")))
-    )
-    assert old.endswith("completed\n")
-    assert new == old
+def test_steps_paths_and_seeds_are_stable() -> None:
+    job, lines = Interpreter(compile_script(SCRIPT, installed().offer), "Main", []), []
+    while job.ready:
+        lines += [str(request.path) for request in job.advance() if hasattr(request, "path")]
+    lines.append(f"{job.returned} {job._meter.steps} {job.state.value}")
+    assert lines == (FOLDER / "f2d1104" / "arrow_replay.txt").read_text(encoding="utf-8").splitlines()

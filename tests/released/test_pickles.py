@@ -1,9 +1,8 @@
-"""What a release has pickled still loads, and every release loads the scripts that are pickled today."""
+"""What a release has pickled still loads."""
 
 import copy
-import os
+import lzma
 import pickle
-import subprocess
 import sys
 from pathlib import Path
 
@@ -11,26 +10,21 @@ import pytest
 
 import meshwit
 from tests.released import pickles
-from tests.released.releases import FOLDER, TODAY, environment
+from tests.released.releases import PICKLES, TODAY, Release, releases, run_pickles
+from tests.selection import skip_as_not_applicable
 
-
-def run(code: Path, action: str, folder: Path, *arguments: Path) -> None:
-    (folder / "user_maths.py").write_text(pickles.CONTROLLER)
-    variables = os.environ | environment(code, folder) | {"MESHWIT_HOME": str(folder / "home")}
-    command = [sys.executable, pickles.__file__, action, folder / "saved.pickle", *arguments]
-    subprocess.run(command, env=variables, cwd=folder, check=True)
+RECORDING_PYTHON = (3, 15)
+"""It recorded the releases up to 0.1.2, whose pickles of scripts contain bytecode."""
 
 
 @pytest.mark.sample(1)
-def test_released_pickles_load(released: Path, tmp_path: Path) -> None:
-    run(released, "save", tmp_path, FOLDER / released.name / "python_api.txt")
-    run(TODAY, "check", tmp_path)
-
-
-@pytest.mark.long
-def test_releases_run_todays_pickled_scripts(released: Path, tmp_path: Path) -> None:
-    run(TODAY, "save", tmp_path)
-    run(released, "check", tmp_path)
+@pytest.mark.parametrize("release", releases(), ids=lambda release: release.name)
+def test_released_pickles_load(release: Release, tmp_path: Path) -> None:
+    """In a new process, because loading a compiled script adds placeholders to modules."""
+    file = release.folder / PICKLES
+    if sys.version_info[:2] != RECORDING_PYTHON and b"_make_function" in lzma.decompress(file.read_bytes()):
+        skip_as_not_applicable("no Python loads the bytecode of another")
+    run_pickles(TODAY, "check", tmp_path, file)
 
 
 def test_script_is_pickled_as_its_source() -> None:

@@ -12,7 +12,7 @@ import pytest
 from tests.mesh.devices import wait_for
 from tests.netlab import require_netlab
 from tests.released.members import Member, members
-from tests.released.releases import TODAY, releases
+from tests.released.releases import HOME, TODAY, releases
 from tests.released.stored_home import EXPERIENCE, KEPT_DAYS, NAMES, PORT, SCORES, files, restore_homes, without_paths
 
 DAY_S = 24 * 3600
@@ -66,7 +66,7 @@ def homes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
     if days:
         (clock / "sitecustomize.py").write_text(LATER.format(seconds=days * DAY_S))
     with members(folder, dict.fromkeys(NAMES, TODAY), clock) as devices:
-        expected = restore_homes(release.folder, folder / "stored", devices)
+        expected = restore_homes(release.folder / HOME, folder / "stored", devices)
         studio, attic, garage = devices
         experience = msgspec.msgpack.decode((studio.folder / EXPERIENCE).read_bytes())
         studio.run_ok("up", "--background")

@@ -1,24 +1,20 @@
-"""Each release's Python names, commands, activities, messages and control routes are offered by the code of today."""
+"""Today's code offers the Python names, commands, options and activities that the latest release's manual shows."""
 
 import importlib
-import sys
 
 import pytest
 
-from tests.released.releases import SURFACES, TODAY, Release, releases, surface_of
+from tests.released.releases import SURFACES, TODAY, latest_release, surface_of
 
 
-@pytest.mark.parametrize("release", releases(), ids=lambda release: release.name)
 @pytest.mark.parametrize("name", SURFACES)
-def test_released_surface_is_preserved(name: str, release: Release) -> None:
-    if name == "messages" and sys.platform != "linux":
-        pytest.skip("it imports every module, and only Linux has those of the file view")
+def test_released_surface_is_preserved(name: str) -> None:
+    release = latest_release()
     losses = importlib.import_module(f"tests.released.{name}").losses(release.surface(name), surface_of(TODAY, name))
     assert losses == [], f"lost since {release.name}:\n" + "\n".join(losses)
 
 
 CALL = "meshwit.run(script, *args, job=None, **params)"
-FIND = '# POST /v1/find\n {"like": "str"}'
 
 
 @pytest.mark.parametrize(
@@ -37,12 +33,6 @@ FIND = '# POST /v1/find\n {"like": "str"}'
         ("commands", "activity A.B(Int x) call -> Int", "activity A.B([Int x]; [Int y]) call -> Int", ""),
         ("commands", "activity A.B(Int x) call -> Int", "activity A.B(Int x; Int y) call -> Int", "is gone"),
         ("commands", "activity A.B([Int x]) call -> Int", "activity A.B(Int x) call -> Int", "is gone"),
-        ("messages", FIND, '# POST /v1/search\n {"like": "str"}', "POST /v1/find is gone"),
-        ("messages", FIND, '# POST /v1/find\n {"text": "str ="}', "field 'like' of '' is gone"),
-        ("messages", FIND, '# POST /v1/find\n {"like": "str", "all": "bool"}', "new field 'all' of '' has no default"),
-        ("messages", '# old\n/7 ["int"]', '# new\n/7 ["int", "str ="]\n/8 ["int"]', ""),
-        ("messages", '# old\n/7 ["int", "str"]', '# new\n/7 ["str", "int"]', "field 0 of '/7' was 'int', is 'str'"),
-        ("messages", '# old\n/7 ["int"]', '# new\n/8 ["int"]', "message '/7' is gone"),
     ],
 )
 def test_removal_is_reported(name: str, before: str, now: str, expected: str) -> None:

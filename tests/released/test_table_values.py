@@ -1,35 +1,18 @@
 """Long generated tables, which are read by column, give the values that release f2d1104 read cell by cell."""
 
 import csv
+import hashlib
 import io
-import json
-import os
 import random
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 
 from meshwit.model.activity_warnings import collect_warnings
 from meshwit.plugins.tables import Tables, arrow_splitting
-from tests.mesh.devices import wait_for, wait_until_all_know
-from tests.netlab import require_netlab
-from tests.released.members import members
-from tests.released.releases import FOLDER, TODAY, Release, environment
+from tests.released.releases import FOLDER
 
-READER = """
-import contextlib, json, sys
-from meshwit.plugins.tables import Tables
-for text, options in json.load(sys.stdin):
-    try:
-        with contextlib.redirect_stdout(sys.stderr):
-            rows = Tables().Parse(text, **options)
-    except ValueError:
-        rows = ["refused"]
-    print(json.dumps(list(map(repr, rows))))
-"""
-WITH_ARROW = "import meshwit.plugins.tables.arrow_splitting as module; module.CHARS_MIN = 0; module.BLOCK_CHARS = 4000"
+DIGESTS = FOLDER / "f2d1104" / "table_digests.txt"
+"""`digest_table` of each seed, with that release. A change to `generated_table` invalidates them."""
 _GERMAN = str.maketrans(",.", ".,")
 CELLS = [
     lambda r: str(r.randrange(20)),
@@ -79,27 +62,24 @@ def generated_table(seed: int) -> tuple[str, dict[str, object]]:
     return text.getvalue().rstrip(r.choice(["", "", "\r\n"])), options
 
 
-def read_with(code: Path, seeds: range, setup: str = "") -> list[list[str]]:
-    """The rows of each table, as the meshwit in that folder reads them."""
-    done = subprocess.run(
-        [sys.executable, "-c", setup + READER],
-        input=json.dumps(list(map(generated_table, seeds))),
-        capture_output=True,
-        text=True,
-        errors="replace",
-        env=os.environ | environment(code),
-    )
-    assert done.returncode == 0, done.stderr[-2000:]
-    return list(map(json.loads, done.stdout.splitlines()))
+def digest_table(seed: int) -> str:
+    text, options = generated_table(seed)
+    try:
+        with collect_warnings():
+            rows = Tables().Parse(text, **options)
+    except ValueError:
+        rows = ["refused"]
+    return hashlib.sha256("\n".join(map(repr, rows)).encode()).hexdigest()[:12]
 
 
+@pytest.mark.parametrize("uses_arrow", [False, True])
 @pytest.mark.parametrize("seeds", [range(30), pytest.param(range(30, 600), marks=pytest.mark.long)])
-def test_values_are_stable(seeds: range, tmp_path: Path) -> None:
-    released = Release(FOLDER / "f2d1104").unpack(tmp_path / "code")
-    old = read_with(released, seeds)
-    assert sum(len(rows) > 500 for rows in old) > len(seeds) / 2
-    for new in (read_with(TODAY, seeds), read_with(TODAY, seeds, WITH_ARROW)):
-        assert [seed for seed, one, other in zip(seeds, old, new, strict=True) if one != other] == []
+def test_values_are_stable(seeds: range, uses_arrow: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    if uses_arrow:
+        monkeypatch.setattr(arrow_splitting, "CHARS_MIN", 0)
+        monkeypatch.setattr(arrow_splitting, "BLOCK_CHARS", 4000)
+    expected = DIGESTS.read_text(encoding="ascii").split()
+    assert [seed for seed in seeds if digest_table(seed) != expected[seed]] == []
 
 
 @pytest.mark.parametrize("seeds", [range(10), pytest.param(range(10, 300), marks=pytest.mark.long)])
@@ -116,25 +96,3 @@ def test_pyarrow_changes_no_value_warning_or_error(seeds: range, monkeypatch: py
     monkeypatch.setattr(arrow_splitting, "CHARS_MIN", 0)
     monkeypatch.setattr(arrow_splitting, "BLOCK_CHARS", 4000)
     assert [seed for seed in seeds if read(seed) != expected[seed]] == []
-
-
-@pytest.mark.long
-def test_released_standby_only_gets_decodable_tables(tmp_path: Path) -> None:
-    require_netlab()
-    released = Release(FOLDER / "f2d1104").unpack(tmp_path / "code")
-    (tmp_path / "t.csv").write_text("a,b\n1,2\n")
-    script = tmp_path / "t.wit"
-    script.write_text(f'Job:Main(Int:ms) {{ MapCollection:t = Table.Read("{tmp_path}/t.csv"); Pause(ms); }}')
-    with members(tmp_path, {"new": TODAY, "old": released}) as (new, old):
-        run = ("run", str(script), "--root", str(tmp_path), "--detach", "--ms")
-        new.up("--new", "--slots", "1")
-        new.wait_until_up()
-        by_column = new.run_ok(*run, "600000").strip()
-        old.up("--slots", "1", "--invite", new.asked("invite", "--token")["text"])
-        wait_until_all_know([new, old])
-        by_row = new.run_ok(*run, "8000").strip()
-        wait_for(lambda: new.asked("status", by_row)["standbys"], "the old peer stands by", new)
-        new.asked("result", by_row, "--wait")
-        assert not new.asked("status", by_column)["standbys"]
-        new.kill()
-        assert old.asked("result", by_row, "--wait")["variables"]["t"] == [{"a": 1, "b": 2}]

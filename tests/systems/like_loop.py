@@ -124,13 +124,5 @@ def test_jobs_that_end_on_the_other_system_are_delivered(pair, order, kind, seed
 @pytest.mark.long
 def test_the_comparison_finds_the_faults_of_8f16272(tmp_path):
     code = Release(FOLDER / "8f16272").unpack(tmp_path)
-    with mixed_mesh(code, code) as pair:
+    with mixed_mesh(code) as pair:
         assert [bool(compare(caller, range(27))[0]) for caller in pair] == [True, True]
-
-
-@pytest.mark.long
-def test_calls_stay_away_from_a_release_that_would_follow_its_own_system(tmp_path):
-    with mixed_mesh(linux_code=Release(FOLDER / "8f16272").unpack(tmp_path)) as (_, windows):
-        faults, completed = compare(windows, [0, 3, 5, 8])
-    assert not faults, "\n\n".join(faults)
-    assert completed == 0

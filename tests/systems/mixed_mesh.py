@@ -17,12 +17,12 @@ OPTIONS = "--open", "--slots", "1"
 
 
 @contextlib.contextmanager
-def mixed_mesh(linux_code=ROOT, windows_code=ROOT):
-    """Two devices of one owner, each with the meshwit in a folder."""
+def mixed_mesh(code=ROOT):
+    """Two devices of one owner, with the meshwit in a folder."""
     with permanent_folder() as folder, Netlab(2) as lab:
         pair = Guest(lab.host(0), folder / "linux", "linux"), WindowsGuest(lab.host(1), folder / "windows", "windows")
         try:
-            for device, code in zip(pair, (linux_code, windows_code), strict=True):
+            for device in pair:
                 device.import_paths.insert(0, code)
                 device.variables["PYTHONSAFEPATH"] = "1"
                 device.boot()

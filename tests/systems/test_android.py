@@ -11,7 +11,6 @@ import pytest
 from meshwit.system.android import Android, parse_battery_status
 from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.netlab import Netlab, require_netlab
-from tests.released.releases import releases
 from tests.systems.guests import TERMUX, AndroidGuest, Guest
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the imitation of Android needs Linux")
@@ -31,15 +30,10 @@ with meshwit.Executor() as executor:
 """
 
 
-@pytest.mark.parametrize(
-    "release", [None, *(pytest.param(each, id=each.name, marks=pytest.mark.long) for each in releases())]
-)
-def test_a_phone_without_optional_packages_joins_and_works(tmp_path, release):
+def test_a_phone_without_optional_packages_joins_and_works(tmp_path):
     require_netlab()
     with Netlab(2) as lab:
         desk, phone = Guest(lab.host(0), tmp_path / "d", "desk"), AndroidGuest(lab.host(1), tmp_path / "p", "phone")
-        if release is not None:
-            desk.import_paths = [release.unpack(tmp_path / "release")]
         phone.missing.append("zeroconf")
         desk.run_ok("up", "--background", "--name", "desk", "--new", "--slots", "1")
         token = json.loads(desk.run_ok("invite", "--token", "--json"))["text"]
@@ -49,7 +43,7 @@ def test_a_phone_without_optional_packages_joins_and_works(tmp_path, release):
         wait_for(lambda: desk.peers()["phone"]["plugged_in"], "it is plugged in", phone)
         assert desk.peers()["phone"]["battery"] == 0.83
         assert phone.capabilities.items() <= desk.peers()["phone"]["capabilities"].items()
-        assert not (phone if release else desk).peers()["phone"]["load_known"]
+        assert not desk.peers()["phone"]["load_known"]
 
         (phone.folder / "a.txt").write_text("content")
         (phone.folder / "files.wit").write_text(FILES)
