@@ -15,29 +15,13 @@ from pathlib import Path
 
 from benchmarks.ratio import Verdict, at_least, at_most, main, measure, measure_latencies, report, row_of
 from tests.file_view.user_hosts import Desk, desk_of
-from tests.mesh.devices import ROOT, Device, wait_for
+from tests.mesh.devices import Device, wait_for
 from tests.natlab import Natlab
 from tests.programs.hosts import adopt
-from tests.released.releases import FOLDER, Release, environment
 
 MBIT, ROUND_TRIP_MS = 100, 20
 ENCODE = "ffmpeg -nostdin -v error -y -i {} -threads 1 -preset slow {}.mp4"
 ANALYSE = "import pandas, sys; print(sum(pandas.read_csv(sys.argv[1]).describe().size for _ in range(COUNT)))"
-CALLS = """
-import statistics, sys, time, meshwit
-with meshwit.Executor(requires=sys.argv[1]) as executor:
-    rounds = []
-    for _ in range(9):
-        began = time.perf_counter()
-        assert sum(executor.map(abs, range(-300_000, 0))) == 45_000_150_000
-        mapped, times = time.perf_counter() - began, []
-        for number in range(200):
-            began = time.perf_counter()
-            executor.submit(abs, number).result()
-            times.append(time.perf_counter() - began)
-        rounds.append((mapped, statistics.median(times)))
-print(*map(statistics.median, zip(*rounds[2:])))
-"""
 
 
 def ratio_of(rows, name, other):
@@ -174,32 +158,6 @@ def slow_link(options: argparse.Namespace) -> list[Verdict]:
     ]
 
 
-def plain_calls(options: argparse.Namespace) -> list[Verdict]:
-    """Calls that use no files, against the last release without views."""
-    with contextlib.ExitStack() as stack:
-        (folder := Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/srv")))).chmod(0o755)
-        shells, verdicts = {}, []
-        for name, code in ("meshwit", ROOT), ("016adeb", Release(FOLDER / "016adeb").unpack(folder / "code")):
-
-            def use_code(desk, code=code):
-                for device in desk.devices:
-                    device.variables |= environment(code)
-
-            shells[name] = stack.enter_context(desk_of(2, "--slots", "1", prepare=use_code)).shell("work")
-            (shells[name].folder / "calls.py").write_text(CALLS)
-        for requires in ("home", "not home"):
-            for column, what in enumerate(("a map of 300,000 calls", "one call")):
-
-                def run(shell, requires=requires, column=column):
-                    return [float(shell(f"python calls.py '{requires}'").stdout.split()[column])]
-
-                contestants = {name: partial(run, shell) for name, shell in shells.items()}
-                rows = measure_latencies(contestants, rounds=options.rounds)
-                report(f"{what}, {requires}", rows)
-                verdicts.append(at_most(f"{what}, {requires}", 1.1, ratio_of(rows, "meshwit", "016adeb"), "x"))
-    return verdicts
-
-
 if __name__ == "__main__":
-    every = {one.__name__: one for one in (warm_tasks, large_folder, short_runs, slow_link, plain_calls)}
+    every = {one.__name__: one for one in (warm_tasks, large_folder, short_runs, slow_link)}
     main([every[sys.argv.pop(1)]] if set(sys.argv[1:2]) & set(every) else list(every.values()), __doc__)

@@ -23,9 +23,8 @@ import psutil
 from benchmarks.ratio import Verdict, at_most, main, measure, report
 from meshwit.workspace.file_view.availability import is_wanted
 from tests.accounts import COPIES, PATH
-from tests.mesh.devices import ROOT, Device, devices, wait_for
+from tests.mesh.devices import Device, devices, wait_for
 from tests.programs.hosts import Shell
-from tests.released.releases import FOLDER, Release, environment
 
 PEERS, IDLE_PEERS = 100, 48
 TASKS_PER_PEER, TASK_S = 6, 5
@@ -47,12 +46,12 @@ with distributed.Client('{address}') as client:
 
 
 @contextlib.contextmanager
-def start_mesh(count: int, *options: str, code: Path = ROOT) -> Iterator[list[Device]]:
+def start_mesh(count: int, *options: str) -> Iterator[list[Device]]:
     """Devices that join by a token with these options. Only the first sees the folder of `Workloads`."""
     with tempfile.TemporaryDirectory(dir="/srv") as base, devices(count, Path(base)) as (lab, made):
         (work := Path(base, "work")).mkdir()
         for device in made:
-            device.variables |= environment(code) | {"PATH": PATH} | ({} if is_wanted(os.environ) else COPIES)
+            device.variables |= {"PATH": PATH} | ({} if is_wanted(os.environ) else COPIES)
             lab.block_multicast(device.host.index)
         made[0].up("--new", "--slots", "1")
         made[0].wait_until_up()
@@ -181,16 +180,12 @@ def measure_idle_share(made: list[Device]) -> float:
 
 
 def idle(options: argparse.Namespace) -> list[Verdict]:
-    """Against a mesh of the last release, which runs at the same time."""
     count = options.workers or IDLE_PEERS
-    with tempfile.TemporaryDirectory() as folder:
-        released = Release(FOLDER / "016adeb").unpack(Path(folder, "code"))
-        with start_mesh(count, code=released) as old, start_mesh(count) as new:
-            time.sleep(SETTLE_S)
-            rounds = [(measure_idle_share(new), measure_idle_share(old)) for _ in range(options.rounds)]
-    now, before = map(statistics.median, zip(*rounds, strict=True))
-    print(f"an idle peer among {count}: {now:.2%} of a core; 016adeb: {before:.2%}")
-    return [at_most("idle CPU over that of 016adeb", 1 / 3, now / before, "x")]
+    with start_mesh(count) as made:
+        time.sleep(SETTLE_S)
+        share = statistics.median(measure_idle_share(made) for _ in range(options.rounds))
+    print(f"an idle peer among {count}: {share:.2%} of a core")
+    return []
 
 
 if __name__ == "__main__":

@@ -18,13 +18,10 @@ from pathlib import Path
 
 from benchmarks.ratio import Verdict, at_least, at_most, main, measure, measure_latencies, report, row_of
 from tests.accounts import COPIES
-from tests.mesh.devices import ROOT
 from tests.programs.hosts import Shell, own_devices
-from tests.released.releases import FOLDER, Release, environment
 
 SPEEDS = (850, 620, 340, 200)
 RUNS, RUN_S, FILE_BYTES = 200, 0.5, 100_000
-CLIPS = 12
 LOCAL_RUNS, OTHER_FILES = 32, 30_000
 SLEEP = 'link=$(ip -o link show lo); sleep "${link##* }" &'
 """A host's time is the alias of its loopback. A variable would not do, because runs get those of the caller."""
@@ -130,32 +127,6 @@ def unequal_hosts(options: argparse.Namespace) -> list[Verdict]:
     ]
 
 
-def ffmpeg_example(options: argparse.Namespace) -> list[Verdict]:
-    """The README's command on three hosts, against the last release that did not validate attempts."""
-    with contextlib.ExitStack() as stack:
-        folder, contestants = Path(stack.enter_context(tempfile.TemporaryDirectory())), {}
-        for name, code in ("meshwit", ROOT), ("016adeb", Release(FOLDER / "016adeb").unpack(folder / "code")):
-
-            def use_code(made, code=code):
-                for device in made:
-                    device.variables |= environment(code)
-
-            (folder / name).mkdir()
-            made = stack.enter_context(
-                own_devices(3, folder / name, "--slots", "1", prepare=use_code, variables=COPIES)
-            )
-            shell = Shell(folder / name / "work", made[0])
-            for number in range(CLIPS):
-                source = f"testsrc2=d=2:s=640x360,noise=alls=10:allf=t:all_seed={number}"
-                shell(f"ffmpeg -f lavfi -i {source} -c:v mjpeg -q:v 3 {number}.mov")
-            line = f"rm -f *.mp4; each ffmpeg -i {{}} -crf 28 {{.}}.mp4 ::: *.mov && test $(ls *.mp4 | wc -l) = {CLIPS}"
-            contestants[name] = partial(shell, line)
-        rows = measure(contestants, rounds=options.rounds, work=CLIPS, unit="clips/s")
-    report(f"{CLIPS} clips on three hosts", rows)
-    ratio = row_of(rows, "meshwit")["median_s"] / row_of(rows, "016adeb")["median_s"]
-    return [at_most("time over that of 016adeb", 1.1, ratio, "x")]
-
-
 def one_device(options: argparse.Namespace) -> list[Verdict]:
     """Two slots without a file view or a peer, in a small folder and beside many other files."""
     programs = {
@@ -197,5 +168,5 @@ def one_device(options: argparse.Namespace) -> list[Verdict]:
 
 
 if __name__ == "__main__":
-    every = {each.__name__: each for each in (one_run, one_device, short_runs, unequal_hosts, ffmpeg_example)}
+    every = {each.__name__: each for each in (one_run, one_device, short_runs, unequal_hosts)}
     main([every[sys.argv.pop(1)]] if set(sys.argv[1:2]) & set(every) else list(every.values()), __doc__)

@@ -1,11 +1,10 @@
 """What it costs that each call gets arguments of its own: `python -m benchmarks.shared_arguments`.
 
-The same jobs run with release 0.1.3, whose calls share their arguments. Each time is that of a whole
-`meshwit run --here` with default settings. Activities read either all of the shared value, or one part of it.
+Each time is that of a whole `meshwit run --here` with default settings. Activities read either all of the shared value,
+or one part of it.
 """
 
 import argparse
-import os
 import subprocess
 import sys
 import tempfile
@@ -13,10 +12,8 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks.loopback import Peers
-from benchmarks.ratio import Verdict, at_most, main, measure, report
-from tests.released.releases import FOLDER, TODAY, Release, environment
+from benchmarks.ratio import Verdict, main, measure, report
 
-RATIO_MAX = 1.1
 CONTROLLER = """
 import numpy as np
 
@@ -81,24 +78,15 @@ def run_job(folder: Path, variables: dict[str, str], count: int) -> None:
 
 
 def shared_arguments(options: argparse.Namespace) -> list[Verdict]:
-    verdicts = []
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         variables = Peers(folder, "Lab", CONTROLLER).environment | {"XDG_CACHE_HOME": str(folder / "cache")}
-        plugin = Path(variables["PYTHONPATH"].split(os.pathsep)[0])
-        versions = {"meshwit": TODAY, "0.1.3": Release(FOLDER / "8f16272").unpack(folder / "release")}
         for title, (count, making, call) in CASES.items():
             step = f"DoubleCollection:all = Grid.ForEach(i in Int.Range(0, {count})) => {call};"
             (folder / "job.wit").write_text(f"Job:Main() {{ {making} {step} Return(Transform.Sum(all)); }}")
-            runs = {
-                version: partial(run_job, folder, variables | environment(code, plugin), count)
-                for version, code in versions.items()
-            }
-            rows = measure(runs, rounds=options.rounds, work=count, unit="tasks/s")
-            report(title, rows)
-            seconds = {row["name"]: row["median_s"] for row in rows}
-            verdicts.append(at_most(title, RATIO_MAX, seconds["meshwit"] / seconds["0.1.3"], "x"))
-    return verdicts
+            runs = {"meshwit": partial(run_job, folder, variables, count)}
+            report(title, measure(runs, rounds=options.rounds, work=count, unit="tasks/s"))
+    return []
 
 
 if __name__ == "__main__":

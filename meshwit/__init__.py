@@ -8,7 +8,6 @@ The public names load on first use: a worker process and `meshwit --help` need f
 import importlib
 import sys
 
-from meshwit.moved_modules import ReleasedNameFinder
 from meshwit.version import __version__ as __version__
 
 TYPE_CHECKING = False  # importing `typing` would double the start time of `meshwit-cc`
@@ -32,7 +31,17 @@ if TYPE_CHECKING:
     from meshwit.peer.control.api import PeerError
     from meshwit.peer.control.views import JobView, PeerView
 
-sys.meta_path.append(ReleasedNameFinder())
+
+class _MovedModuleFinder:
+    """The last import hook, which is asked only for modules that do not exist. Stored pickles may name such."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> Any:
+        if not name.startswith("meshwit."):
+            return None
+        return importlib.import_module("meshwit.moved_modules").find_moved_module(name)
+
+
+sys.meta_path.append(_MovedModuleFinder())
 
 _HOMES = {
     "Executor": "meshwit.client.executor.executor",

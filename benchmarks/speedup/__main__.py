@@ -14,7 +14,6 @@ from benchmarks.speedup import wide
 from benchmarks.speedup.datasets import Dataset
 from benchmarks.speedup.hosts import Hosts, open_hosts
 from benchmarks.speedup.workloads import ESTIMATED_WORKLOADS, WIDE_WORKLOADS, WORKLOADS, Workload
-from tests.released.releases import releases
 
 COLUMNS = "usual tool", "two cores", "one device", "two hosts, first", "two hosts, warm", "ssh or Dask"
 ESTIMATE_COLUMNS = "usual tool", "its CPU time", "two hosts, warm", "estimate", "ratio"
@@ -94,7 +93,6 @@ def main() -> None:
     parser.add_argument("--mbit", type=int, default=1000)
     parser.add_argument("--round-trip-ms", type=int, default=0)
     parser.add_argument("--rivals", action=argparse.BooleanOptionalAction, default=True)
-    parser.add_argument("--release", choices=[release.name for release in releases()], help="measure that instead")
     modes = parser.add_mutually_exclusive_group()
     modes.add_argument("--cold", action="store_true", help="compare only the first job on two hosts with two cores")
     modes.add_argument("--alone", action="store_true", help="compare only one device with the usual tool")
@@ -111,7 +109,7 @@ def main() -> None:
     measure = measure_estimate if options.estimate else measure
     print_row(["CPU seconds" if options.wide else "seconds", *columns])
     print_row(["---"] * (1 + len(columns)))
-    with open_hosts(options.mbit, options.round_trip_ms, options.release) as hosts:
+    with open_hosts(options.mbit, options.round_trip_ms) as hosts:
         for name in options.workloads or workloads:
             rounds = [measure(hosts, workloads[name], options.scale) for _ in range(options.rounds)]
             complete = [column for column in rounds[0] if all(column in one for one in rounds)]

@@ -1,6 +1,5 @@
 """Two hosts with one core each, and a link of a given speed. The second has only meshwit."""
 
-import compileall
 import contextlib
 import os
 import shutil
@@ -14,7 +13,6 @@ from tests.file_view.user_hosts import Desk
 from tests.mesh.devices import Device, wait_for
 from tests.natlab import Natlab
 from tests.programs.hosts import adopt, permanent_folder
-from tests.released.releases import FOLDER, Release
 
 SITES = "near", "far"
 
@@ -106,19 +104,13 @@ class Hosts:
 
 
 @contextlib.contextmanager
-def open_hosts(mbit: int, round_trip_ms: int, release: str | None = None) -> Iterator[Hosts]:
-    """Yield the hosts, of which the first has a running peer. Both run today's code, or that of a release."""
+def open_hosts(mbit: int, round_trip_ms: int) -> Iterator[Hosts]:
+    """Yield the hosts, of which the first has a running peer."""
     with permanent_folder() as base, Natlab(**dict.fromkeys(SITES, "public")) as lab, contextlib.ExitStack() as stack:
         made = [Device(host, base / f"d{index}", f"d{index}") for index, host in enumerate(lab.hosts.values())]
         for device, site in zip(made, SITES, strict=True):
             lab.limit(site, mbit, queue_ms=50)
             stack.callback(device.stop)
-        if release:
-            code = Release(FOLDER / release).unpack(base / "code")
-            compileall.compile_dir(code, quiet=1)
-            stack.enter_context(contextlib.chdir(code))  # `python -m` looks there first
-            for device in made:
-                device.variables["PYTHONPATH"] = str(code)
         if round_trip_ms:
             lab.delay(SITES[1], round_trip_ms // 2)
         yield Hosts(Desk(base, made))

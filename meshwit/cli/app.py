@@ -248,10 +248,9 @@ def main() -> None:
 
 
 def _complete(instruction: str) -> None:
-    """Serve a completion script from an earlier release, then exit. Click handles the others."""
-    answer = completion.complete(meshwit, instruction)
-    if answer is not None:
-        print(answer)
+    """Answer PowerShell's completion script, then exit. Click answers those of the other shells."""
+    if instruction == "complete_powershell":
+        print(completion.complete_powershell(meshwit))
         sys.exit()
 
 

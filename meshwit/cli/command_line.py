@@ -7,15 +7,14 @@
     def jobs(everything: Annotated[bool, Option("--all", help="List finished jobs too.")] = False) -> None: ...
 
 A parameter is a `bool`, `int`, `float`, `str`, `Path`, a string `Literal`, or a list of one of these. A parameter
-of type `JobOptions` stands for the options in `JOB_OPTIONS`. A command with many options sorts them under `headings`,
-and lists the spellings of earlier releases as `aliases`.
+of type `JobOptions` stands for the options in `JOB_OPTIONS`. A command with many options sorts them under `headings`.
 """
 
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from types import NoneType, UnionType
-from typing import Annotated, Any, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, NamedTuple, TypeAliasType, Union, get_args, get_origin, get_type_hints
 
 import click
 
@@ -49,19 +48,6 @@ class Option:
         self.range = min, max
         self.default_shown = default_shown
         self.settings = settings
-
-
-class Alias(NamedTuple):
-    """A spelling of an earlier release. It sets the option `of` to `value`, in which `{}` stands for its own value.
-
-    Without a `metavar`, it is a flag.
-    """
-
-    name: str
-    of: str
-    metavar: str = ""
-    value: str = "{}"
-    kind: type = str
 
 
 JOB_OPTIONS: dict[str, tuple[Any, object]] = {
@@ -119,29 +105,14 @@ class DescribedCommand(click.Command):
 
     usage_exit_code = ExitCode.USAGE
 
-    def __init__(
-        self, name: str, headings: Sequence[tuple[str, str]] = (), aliases: Sequence[Alias] = (), **settings: Any
-    ) -> None:
+    def __init__(self, name: str, headings: Sequence[tuple[str, str]] = (), **settings: Any) -> None:
         super().__init__(name, **settings)
-        self._headings = [*headings, *(("Older spellings", alias.name) for alias in aliases)]
-        self._aliases = {_build_alias(alias): alias for alias in aliases}
-        self.params += self._aliases
+        self._headings = headings
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments, unless PowerShell has rewritten them."""
         refuse_script_block(args, self.usage_exit_code)
         return super().parse_args(ctx, args)
-
-    def invoke(self, ctx: click.Context) -> Any:
-        """Pass the value of each alias to its option, and run the command."""
-        for parameter, alias in self._aliases.items():
-            if (value := ctx.params.pop(str(parameter.name))) is None or value is False:
-                continue
-            (option,) = (option for option in self.params if alias.of in option.opts)
-            if ctx.get_parameter_source(str(option.name)) is click.core.ParameterSource.COMMANDLINE:
-                ctx.fail(f"{alias.name} is an older spelling of {alias.of}: use only one of them")
-            ctx.params[str(option.name)] = option.type(alias.value.format(value), parameter, ctx)
-        return super().invoke(ctx)
 
     def format_arguments(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write nothing here: click has a section of its own since 8.5, with fewer details."""
@@ -266,12 +237,12 @@ def _build_command(name: str, function: Callable[..., None], settings: Mapping[s
 
 
 def _unwrap_type(hint: Any) -> Any:
-    """The type with annotations and None stripped."""
+    """The type with annotations and None stripped, and a type alias resolved."""
     if get_origin(hint) is Annotated:
         hint = get_args(hint)[0]
     if get_origin(hint) in (Union, UnionType):
         (hint,) = (each for each in get_args(hint) if each is not NoneType)
-    return hint
+    return hint.__value__ if isinstance(hint, TypeAliasType) else hint
 
 
 def _build_parameter(name: str, hint: Any, default: object) -> click.Parameter:
@@ -302,16 +273,6 @@ def _build_parameter(name: str, hint: Any, default: object) -> click.Parameter:
         show_envvar=True,
         show_default=notes.default_shown and default not in (None, False, ""),
         **{key: value for key, value in notes.settings.items() if key != "metavar"},
-    )
-
-
-def _build_alias(alias: Alias) -> click.Option:
-    return click.Option(
-        [alias.name],
-        is_flag=not alias.metavar,
-        metavar=alias.metavar or None,
-        type=alias.kind if alias.metavar else None,
-        help=f"Use {alias.of} instead." if alias.metavar else f"Use {alias.of} {alias.value} instead.",
     )
 
 

@@ -1,13 +1,10 @@
 """Shell completion: `meshwit --install-completion`.
 
-bash, zsh and fish use click's scripts. PowerShell and scripts installed by release 0.1.0 use another protocol
-(`complete_SHELL`); both are supported.
+bash, zsh and fish use click's scripts. Click has none for PowerShell.
 """
 
 import os
-import re
 import subprocess
-import sys
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +33,7 @@ Register-ArgumentCompleter -Native -CommandName meshwit -ScriptBlock {
     }
 }
 """
+"""Users' profiles hold copies of it, so the names of its variables must stay."""
 
 
 def detect_shell() -> str:
@@ -96,35 +94,15 @@ def _add_line(path: Path, line: str) -> None:
             file.write(f"{'' if present.endswith(chr(10)) or not present else chr(10)}{line}\n")
 
 
-def complete(command: click.Command, instruction: str) -> str | None:
-    """The completions for an earlier script or PowerShell; None if click answers the instruction itself."""
-    asked, _, shell = instruction.partition("_")
-    if asked != "complete" or shell not in SHELLS:
-        return None
-    if shell == "bash":
-        words = split_arg_string(os.environ.get("COMP_WORDS", ""))
-        place = int(os.environ.get("COMP_CWORD", len(words)))
-        before, word = words[1:place], (*words, "")[min(place, len(words))]
-    else:
-        line = os.environ.get("_TYPER_COMPLETE_ARGS", "")
-        before = split_arg_string(line)[1:]
-        word = before.pop() if before and not line.endswith(" ") else ""
+def complete_powershell(command: click.Command) -> str:
+    """The completions that the script `POWERSHELL` asks for, one on each line with its summary."""
+    line = os.environ.get("_TYPER_COMPLETE_ARGS", "")
+    before = split_arg_string(line)[1:]
+    word = before.pop() if before and not line.endswith(" ") else ""
     found = ShellComplete(command, {}, "meshwit", VARIABLE).get_completions(before, word)
-    if shell == "fish" and os.environ.get("_TYPER_COMPLETE_FISH_ACTION") == "is-args":
-        sys.exit(0 if found else 1)
-    if shell == "zsh":
-        return f"_arguments '*: :(({' '.join(map(_format_for_zsh, found))}))'" if found else "_files"
-    return "\n".join(_format_line(shell, each) for each in found)
+    return "\n".join(map(_format_line, found))
 
 
-def _format_line(shell: str, item: CompletionItem) -> str:
+def _format_line(item: CompletionItem) -> str:
     summary = " ".join((item.help or "").split())
-    if shell == "bash":
-        return str(item.value)
-    return f"{item.value}\t{summary}" if shell == "fish" else f"{item.value}:::{summary or ' '}"
-
-
-def _format_for_zsh(item: CompletionItem) -> str:
-    """`value:"summary"`, without the characters that the script's `eval` would read as its own."""
-    value, summary = (re.sub(r"[\"'$`\\:()\s]+", " ", each or "").strip() for each in (item.value, item.help))
-    return f'"{value}":"{summary}"'
+    return f"{item.value}:::{summary or ' '}"

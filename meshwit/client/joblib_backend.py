@@ -53,7 +53,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
     uses_threads = False
     supports_sharedmem = False
     default_n_jobs = -1
-    """Released programs count on this. `parallel_config("meshwit", n_jobs=1)` gives the default of other backends."""
+    """All slots. `parallel_config("meshwit", n_jobs=1)` gives the default of other backends."""
 
     def __init__(
         self,

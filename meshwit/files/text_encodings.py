@@ -8,7 +8,6 @@ import codecs
 
 from meshwit.lazy import lazy_pattern
 from meshwit.model.activity_warnings import warn
-from meshwit.moved_modules import use_released_name
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -112,6 +111,3 @@ def _unmarked_utf16(data: bytes) -> str:
     if len(data) % 2 or 2 * max(first, second) <= len(head) // 2:
         return ""
     return "utf-16-le" if not first else "utf-16-be" if not second else ""
-
-
-use_released_name(__name__)

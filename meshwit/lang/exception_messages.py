@@ -10,7 +10,8 @@ SELF_EXPLAINING: Final = {
     "FileNotFoundError",
     "FileExistsError",
     "meshwit.lang.control.Failed",
-    "meshwit.peer.exec.foreign_files.ForeignFileError",
+    "meshwit.peer.exec.foreign_files.ForeignFileError",  # in stored job records
+    "meshwit.pycall.worker.file_guard.ForeignFileError",
 }
 """Exceptions with self-explanatory messages; others are prefixed with their class name."""
 

@@ -20,7 +20,6 @@ from meshwit.lang.value_conversion import (
     list_items,
     list_rows,
 )
-from meshwit.moved_modules import use_released_name
 
 
 class ParameterError(ValueError):
@@ -140,6 +139,3 @@ def _store_file(path: Path, blobs: BlobSource) -> Any:
     if not path.is_file():
         raise ValueError(f"there is no file {path}")
     return blobs.put_file(path, media_type_of(path.name), str(path))
-
-
-use_released_name(__name__)

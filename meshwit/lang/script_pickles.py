@@ -1,7 +1,7 @@
 """Pickle a compiled script as a call that compiles its source.
 
 The compiled form refers to hundreds of internal names, which change between releases. The call uses only the standard
-library and the public API of the first release, so that peers of every release can load it.
+library and a few names that stay, so that later releases can load a stored pickle.
 """
 
 import operator
@@ -28,7 +28,7 @@ def reduce_script(text: str, filename: str, controllers: Mapping[str, object] | 
 
 
 def _build_registry(controllers: Mapping[str, object]) -> _CallOnLoad:
-    """Built-in controllers are looked up by reference, so that an older release leaves out those that it lacks."""
+    """Built-in controllers are looked up by reference, so that the loading release uses its own."""
     find = _CallOnLoad(operator.attrgetter("controllers.get"), _call("meshwit.plugins.discovery:installed"))
     found = [_CallOnLoad(find, name) if name.startswith("meshwit.") else each for name, each in controllers.items()]
     return _call("meshwit.plugins.registry:Registry", _CallOnLoad(filter, None, found))

@@ -32,7 +32,7 @@ from meshwit.pycall.pickling.call_pickles import (
     trim_traceback,
     with_short_head,
 )
-from meshwit.pycall.pickling.call_pickles import restored as restored  # pickles name it here
+from meshwit.pycall.pickling.call_pickles import restored as restored  # stored pickles name it here
 from meshwit.pycall.pickling.chained_results import ChainedResults
 from meshwit.requirements.allowed_functions import PLAIN
 

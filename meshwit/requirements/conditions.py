@@ -9,7 +9,6 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from meshwit.moved_modules import use_released_name
 from meshwit.requirements.values import Value, comparable, described, is_true
 
 OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {
@@ -149,6 +148,3 @@ def any_of(requirements: Iterable[Requirement]) -> Requirement:
     for one in requirements:
         parts.update(dict.fromkeys(one.parts if isinstance(one, Some) else (one,)))
     return next(iter(parts)) if len(parts) == 1 else Some(tuple(parts))
-
-
-use_released_name(__name__)

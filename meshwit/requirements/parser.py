@@ -8,7 +8,6 @@ from typing import Final
 import msgspec
 
 from meshwit.model.sizes import parse_size
-from meshwit.moved_modules import released_name, use_released_name
 from meshwit.requirements.conditions import NOTHING, OPERATORS, Compare, Has, Not, Requirement, all_of, any_of
 from meshwit.requirements.values import Number, Size, Text, Truth, Value
 
@@ -200,7 +199,3 @@ class _Parser:
 def _quote(text: str) -> str:
     shown = "".join(one if one.isprintable() else "?" for one in text[:60])
     return f'"{shown}"' if len(text) <= 60 else f'"{shown}…"'
-
-
-use_released_name(__name__)
-parse_requirement.__module__ = released_name(__name__)  # its cache is no plain function

@@ -12,7 +12,6 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.model.sizes import exact_size, parse_size, rough_size
-from meshwit.moved_modules import use_released_name
 
 _VERSION: Final = re.compile(r"v?([0-9]{1,18}(?:\.[0-9]{1,18}){0,15})(?:[-+.~_]?[A-Za-z][\w.+~-]*|[-+~_][\w.+~-]*)?")
 
@@ -134,6 +133,3 @@ def _distinct_size(given: float, wanted: int) -> str:
         if given == wanted or rough_size(given, digits) != rough_size(wanted, digits):
             return rough_size(given, digits)
     return f"{given} B"
-
-
-use_released_name(__name__)

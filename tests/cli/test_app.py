@@ -69,14 +69,13 @@ def test_no_command_shows_the_help(cli):
     assert "Usage: " in done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_completion_knows_the_commands(cli, shell):
+@pytest.mark.parametrize("instruction", ["bash_complete", "zsh_complete", "fish_complete", "complete_powershell"])
+def test_completion_knows_the_commands(cli, instruction):
     env = {
-        "_MESHWIT_COMPLETE": f"complete_{shell}",
+        "_MESHWIT_COMPLETE": instruction,
         "COMP_WORDS": "meshwit ",
-        "COMP_CWORD": "1",
+        "COMP_CWORD": "" if instruction == "fish_complete" else "1",  # fish passes the word itself
         "_TYPER_COMPLETE_ARGS": "meshwit ",
-        "_TYPER_COMPLETE_FISH_ACTION": "get-args",
     }
 
     done = subprocess.run(

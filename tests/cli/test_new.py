@@ -86,7 +86,7 @@ def test_an_existing_folder_is_left_alone(cli, tmp_path: Path):
 
 
 def test_a_folder_can_be_chosen(cli, tmp_path: Path):
-    done = cli("new", "controller", "Primes", "--folder", "deep/er")
+    done = cli("new", "controller", "Primes", "--out", "deep/er")
 
     assert done.returncode == 0
     assert (tmp_path / "deep/er/meshwit-primes/pyproject.toml").is_file()

@@ -179,12 +179,12 @@ def test_invite_prints_code(ask):
 
 
 def test_invite_token(ask, peer):
-    done = ask("invite", "--token", "--hours", "48")
+    done = ask("invite", "--token", "--expires", "48h")
 
     assert done.stdout.startswith("meshwit1")
     assert "within 48 h" in done.stderr
     assert peer.asked == ["invite token 48"]
-    assert ask("invite", "--hours", "2").returncode == 2
+    assert ask("invite", "--expires", "2h").returncode == 2
     assert json.loads(ask("invite", "--json").stdout)["text"] == "41-otter-violin"
 
 

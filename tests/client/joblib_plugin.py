@@ -10,7 +10,7 @@ import re
 
 import pytest
 
-from meshwit.joblib_backend import MeshwitBackend
+from meshwit.client.joblib_backend import MeshwitBackend
 
 NAME = "meshwit"
 NO_MEMMAPS = "arrays travel in shared memory or over the network, so tasks get no `numpy.memmap` of a temporary file"
@@ -20,13 +20,13 @@ EXPECTED_FAILURES = {
     r"test_memmapping_leaks": NO_MEMMAPS,
     r"test_nested_backend_context_manager": NO_THREADS,
     r"test_nested_parallelism_limit": NO_THREADS,
-    r"test_nested_backend_in_sequential\[.*-None\]": "a loop without `n_jobs` uses all slots, as in earlier releases",
+    r"test_nested_backend_in_sequential\[.*-None\]": "a loop without `n_jobs` uses all slots",
 }
 """The reason for each pattern of test names. Such a test must fail."""
 SITE_CUSTOMIZE = """
 import sys
 if any(word in str(sys.orig_argv) for word in ("joblib", "multiprocessing.spawn", "forkserver", "_script.py")):
-    import meshwit.joblib_backend
+    import meshwit.client.joblib_backend
 """
 """Registers the backend in the tests' own scripts and in the processes of other backends, as a program would have to.
 Our worker processes must do without it."""

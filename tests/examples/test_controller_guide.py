@@ -76,7 +76,7 @@ def test_a_controller_is_deployed_and_upgraded_on_unlike_devices():
         for device in (server, desk):
             adopt(laptop, device)
 
-        laptop.run_ok("new", "controller", "Lottery", "--folder", str(work))
+        laptop.run_ok("new", "controller", "Lottery", "--out", str(work))
         package = work / "meshwit-lottery"
         project, module = package / "pyproject.toml", package / "meshwit_lottery/fit.py"
         module.write_text(f"import os, time\nfrom meshwit.plugins import Int, String\n{BLOCKS['python']}{WITNESS}")

@@ -211,7 +211,7 @@ def test_group_lending_terms_survive_restart(in_lab, monkeypatch):
         guest = await member(lab, desk, "guest", role="guest")
         await lab.until(lambda: len(views(desk)) == len(views(rack)) == 2, "both have one owner")
         await lab.until_all_know(desk, rack, guest)
-        await command(desk, "lend", "--where", "site == 'cellar'", "--disk", "1GiB", "--bandwidth", "50")
+        await command(desk, "lend", "--requires", "site == 'cellar'", "--disk", "1GiB", "--bandwidth", "50")
         await lab.until(lambda: views(desk)[1].applied, "it is confirmed")
         assert [each.terms.enabled for each in views(desk)] == [False, True]
 

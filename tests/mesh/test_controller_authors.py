@@ -37,7 +37,7 @@ def register(site: Site, module: str, controller: str) -> Path:
 
 @pytest.mark.long
 def test_controller_tests_use_local_code(site, tmp_path):
-    site.run_ok("new", "controller", "Primes", "--folder", str(tmp_path))
+    site.run_ok("new", "controller", "Primes", "--out", str(tmp_path))
     package = tmp_path / "meshwit-primes"
     shutil.copytree(package / "meshwit_primes", register(site, "meshwit_primes", "Primes") / "meshwit_primes")
     site.up()

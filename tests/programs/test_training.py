@@ -227,7 +227,7 @@ def test_each_declared_gpu_gets_a_process(tmp_path):
     with own_devices(1, tmp_path, "--slots", "4", "--resource", "gpu=3") as (device,):
         shell = Shell(tmp_path / "work", device)
         (shell.folder / "t.py").write_text("import os\nos.write(1, os.environ['WORLD_SIZE'].encode() + b'\\n')")
-        assert shell("meshwit train --gpu t.py").stdout == "3\n" * 3
+        assert shell("meshwit train --gpus 1 t.py").stdout == "3\n" * 3
 
 
 @pytest.mark.parametrize(("processes", "expected"), [(0, "macos"), (2, "macos"), (3, "linux")])

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 from typing import Annotated
 
-from meshwit.cli.command_line import Alias, Argument, CommandLine, Option
+from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.local_peer import AsJson, report_errors
 from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import is_terminal, sanitize
@@ -16,7 +16,7 @@ from meshwit.files.atomic_write import write_whole
 app = CommandLine()
 
 
-@app.command(aliases=[Alias("--folder", of="--out", metavar="FOLDER")])
+@app.command()
 def examples(
     name: Annotated[str, Argument(metavar="NAME", help="The example to copy. Without it, all are listed.")] = "",
     out: Annotated[Path, Option(metavar="FOLDER", help="Folder for the copy.")] = Path(),

@@ -6,7 +6,7 @@ from typing import Annotated
 import click
 import msgspec
 
-from meshwit.cli.command_line import Alias, CommandLine, Option
+from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.commands.mine import is_mine
 from meshwit.cli.local_peer import AsJson, Home, On, report_errors
 from meshwit.cli.option_values import read_duration
@@ -22,14 +22,13 @@ app = CommandLine()
 
 VALID_S_MIN = 36
 VALID_DAYS_MAX = 365
-ALIASES = [Alias("--hours", of="--expires", metavar="H", value="{:f}h", kind=float)]
 
 InvitedRole = Annotated[
     RoleName | None, Option(help="Role of the invited person; by default member at a terminal, otherwise trusted.")
 ]
 
 
-@app.command(aliases=ALIASES)
+@app.command()
 def invite(
     token: Annotated[bool, Option("--token", help="Print a long token, for any number of devices.")] = False,
     expires: Annotated[

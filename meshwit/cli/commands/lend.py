@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from meshwit.cli.command_line import Alias, Argument, CommandLine, Option
+from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.local_peer import AsJson, Home, On, report_errors
 from meshwit.cli.option_values import read_size
 from meshwit.cli.output.columns import format_table
@@ -30,7 +30,6 @@ _HEADINGS: Final = ("name", "lends to", "kinds", "hours", "when", "cores", "memo
     headings={
         "Terms": "--to --kinds --hours --when --cores --memory --disk --bandwidth",
     },
-    aliases=[Alias("--where", of="--requires", metavar="REQUIREMENT")],
 )
 def lend(
     names: Annotated[list[str] | None, Argument(metavar="[NAME]", help="Your devices; by default this one.")] = None,

@@ -4,7 +4,7 @@ import sys
 from pathlib import Path
 from typing import Annotated
 
-from meshwit.cli.command_line import Alias, Argument, CommandLine, Option
+from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.client.device.new_controller import create_controller
 
 app = CommandLine()
@@ -15,7 +15,7 @@ def new() -> None:
     """Create a package from a template."""
 
 
-@app.command(aliases=[Alias("--folder", of="--out", metavar="FOLDER")])
+@app.command()
 def controller(
     name: Annotated[str, Argument(metavar="NAME", help="Name in scripts: Primes gives Primes.Count.")],
     out: Annotated[Path, Option(metavar="FOLDER", help="Parent folder of the new package.")] = Path(),

@@ -57,7 +57,7 @@ def _cells(person: PersonView) -> tuple[str, ...]:
     return name, identifier, person.role, f"{person.weight:g}", str(person.slots_max or "any"), devices
 
 
-app.command("invite", aliases=invite_command.ALIASES)(invite_command.invite)
+app.command("invite")(invite_command.invite)
 
 
 @app.command("set")

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import click
 
-from meshwit.cli.command_line import Alias, Argument, CommandLine, Option, Without
+from meshwit.cli.command_line import Argument, CommandLine, Option, Without
 from meshwit.cli.job_names import reattach_hints
 from meshwit.cli.local_peer import AsJson, report_errors
 from meshwit.cli.option_values import read_ranges
@@ -29,7 +29,6 @@ app = CommandLine()
         "Scene": "--scene --camera --samples --percent --trust --ignore-missing --unsaved",
         "Devices and resources": "--cut --fast",
     },
-    aliases=[Alias("--every", of="--frame-step", metavar="N")],
 )
 def render(
     file: Annotated[Path | None, Argument(metavar="FILE", help="The `.blend` file.")] = None,

@@ -16,7 +16,7 @@ import click
 import msgspec
 
 from meshwit.bench.cores import usable_cores
-from meshwit.cli.command_line import JOB_OPTIONS, Alias, Argument, CommandLine, DescribedCommand, Option
+from meshwit.cli.command_line import JOB_OPTIONS, Argument, CommandLine, DescribedCommand, Option
 from meshwit.cli.job_names import reattach_hints
 from meshwit.cli.option_values import read_duration, read_size
 from meshwit.cli.output.print_diagnostics import show
@@ -114,7 +114,6 @@ class ScriptFirst(DescribedCommand):
         "Devices and resources": "--workers",
         "Failures": "--standbys --memory-limit",
     },
-    aliases=[Alias("--time-limit", of="--timeout", metavar="S")],
     add_help_option=False,
     context_settings={"allow_extra_args": True, "ignore_unknown_options": True},
 )

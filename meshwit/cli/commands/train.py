@@ -11,7 +11,7 @@ from typing import Annotated
 import click
 import msgspec
 
-from meshwit.cli.command_line import Alias, Argument, CommandLine, Option, Without
+from meshwit.cli.command_line import Argument, CommandLine, Option, Without
 from meshwit.cli.local_peer import AsJson, report_errors
 from meshwit.client.each.printing import print_message
 from meshwit.client.errors import CommandError, ExitCode
@@ -31,7 +31,6 @@ app = CommandLine()
     headings={
         "Failures": "--min-processes --restarts",
     },
-    aliases=[Alias("--gpu", of="--gpus", value="1")],
 )
 def train(
     script: Annotated[Path, Argument("SCRIPT", "The Python file.")],

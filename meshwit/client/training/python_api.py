@@ -13,7 +13,6 @@ from meshwit.client.training.process_group import run_training
 from meshwit.client.training.training_plan import UNSUPPORTED, TrainingPlan
 from meshwit.client.training.training_script import TrainingScript
 from meshwit.client.training.training_submission import submit_training
-from meshwit.moved_modules import use_released_name
 
 
 def train(
@@ -70,7 +69,3 @@ def train_attached(plan: TrainingPlan, report: Callable[[str], None]) -> list[st
     script = TrainingScript(Path(plan.script), plan.arguments, plan.include)
     with notify_at_end(plan.options, plan.script):
         return run_training(plan, script, report)
-
-
-TrainingError.__module__ = __name__  # it was released in one module with `train`, where pickles look for both
-use_released_name(__name__)

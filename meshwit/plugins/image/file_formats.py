@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 from meshwit.blob import Blob, BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
-from meshwit.moved_modules import use_released_name
 from meshwit.plugins.image import high_bit_depth, loss_warnings
 from meshwit.plugins.image.colour_profiles import profile_of, srgb_profile, to_srgb, unprofiled_to_srgb
 from meshwit.plugins.image.high_bit_depth import DeepImage
@@ -475,6 +474,3 @@ def open_planar(opened: Callable[[], Image.Image]) -> Image.Image:
             return opened()
         finally:
             reader.READ_LIBTIFF = before
-
-
-use_released_name(__name__)

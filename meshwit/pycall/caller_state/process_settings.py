@@ -18,7 +18,6 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, Final, NamedTuple
 
-from meshwit.moved_modules import released_name
 from meshwit.pycall.pickling.by_value import dumps_by_value
 from meshwit.pycall.pickling.function_globals import main_subclasses
 from meshwit.pycall.pickling.main_import import MAIN_MODULES
@@ -83,7 +82,7 @@ _DECIMAL: Final = decimal.Context(
     traps=[decimal.InvalidOperation, decimal.DivisionByZero, decimal.Overflow],
 )
 """What Python starts with; a caller may change `DefaultContext`."""
-_MESSAGES: Final = released_name(task_logging.__name__)
+_MESSAGES: Final = task_logging.__name__
 _SET: Final = "builtins.setattr"
 _OF_PROCESS: Final = ("backend", "interactive", "figure.hooks")
 """Parameters of matplotlib that choose a screen, which tasks do not have."""
@@ -238,12 +237,12 @@ def _matmul_precision(torch: ModuleType) -> str:
 
 def _read_torch(_: ModuleType) -> Iterator[Setting]:
     for name, (value, default) in _torch_settings().items():
-        yield Setting(name, value, default, f"{released_name(caller_settings.__name__)}.set_torch_option", (name,))
+        yield Setting(name, value, default, f"{caller_settings.__name__}.set_torch_option", (name,))
 
 
 def _read_matplotlib(matplotlib: ModuleType) -> Iterator[Setting]:
     """Values are pickled, since colours may be arrays, which do not compare."""
-    setter = f"{released_name(caller_settings.__name__)}.set_plot_parameter"
+    setter = f"{caller_settings.__name__}.set_plot_parameter"
     for name, value in dict.items(matplotlib.rcParams):  # its own methods would start a backend
         default = dict.get(matplotlib.rcParamsDefault, name)
         if not name.startswith(_OF_PROCESS) and repr(value) != repr(default):

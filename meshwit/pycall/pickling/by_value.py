@@ -25,7 +25,6 @@ from types import CodeType, FunctionType
 from typing import Any, Final, cast
 
 from meshwit.lazy import lazy_module
-from meshwit.moved_modules import use_released_name
 from meshwit.pycall.pickling.class_pickles import (
     MEMBERS,
     annotations_of,
@@ -355,6 +354,3 @@ def _reduced_code(code: CodeType) -> tuple[Any, ...]:
         return marshal.loads, (marshal.dumps(code, _WITHOUT_REFERENCES),)
     except ValueError:  # constants that this format lacks, such as slices since Python 3.14, are left to pickle
         return methodcaller("replace", co_consts=code.co_consts), (code.replace(co_consts=()),)
-
-
-use_released_name(__name__)

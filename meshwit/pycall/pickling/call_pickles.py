@@ -166,9 +166,6 @@ def restored(kind: type[BaseException], arguments: tuple[Any, ...], fields: dict
     return reason
 
 
-restored.__module__ = _CONTROLLER_MODULE  # where every release finds it
-
-
 def trim_traceback(reason: BaseException) -> TracebackType | None:
     """The frames of the traceback except the outermost ones, which belong to this module or the controller."""
     frames = reason.__traceback__

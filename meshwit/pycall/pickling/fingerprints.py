@@ -20,6 +20,12 @@ _cloudpickle = lazy_module("cloudpickle.cloudpickle")
 _SCALARS: Final = frozenset({int, float, bool, type(None)})
 _CODE_PARTS: Final = "argcount posonlyargcount kwonlyargcount flags code consts names varnames freevars cellvars name"
 _describe_code: Final = attrgetter("co_exceptiontable", *(f"co_{name}" for name in _CODE_PARTS.split()))
+_HASHED_NAMES: Final = {
+    "meshwit.pycall.pickling.by_value": "meshwit.plugins.by_value",
+    "meshwit.pycall.pickling.mapped_arrays": "meshwit.plugins.mapped_arrays",
+}
+"""The names that stored fingerprints have for the modules that rebuild arguments. With others, a named map would not
+recognize its finished calls after an upgrade."""
 
 
 class _Digest:
@@ -81,7 +87,9 @@ def _canonical_pickler(base: Any) -> Any:
         def persistent_id(self, value: Any) -> object:
             kind = type(value)
             if kind is str:
-                return b"class" if value in class_ids else b"str " + value.encode(errors="surrogatepass")
+                if value in class_ids:
+                    return b"class"
+                return b"str " + _HASHED_NAMES.get(value, value).encode(errors="surrogatepass")
             if kind.__module__ == "torch.storage" and kind.__name__.endswith("Storage"):  # its pickle holds its address
                 torch, storage = sys.modules["torch"], getattr(value, "_untyped_storage", value)
                 data = torch.empty(0, dtype=torch.uint8).set_(storage.cpu()).numpy()

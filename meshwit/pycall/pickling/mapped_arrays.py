@@ -9,7 +9,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from meshwit.lazy import lazy_module
-from meshwit.moved_modules import use_released_name
 
 if TYPE_CHECKING:
     import numpy as np
@@ -53,6 +52,3 @@ def reducers() -> dict[type, Callable[[Any], Any]]:
     """Return the reducers for memory-mapped arrays. A caller that has not loaded numpy has no such arrays."""
     memmap = getattr(sys.modules.get("numpy"), "memmap", None)
     return {} if memmap is None else {memmap: reduced}
-
-
-use_released_name(__name__)

@@ -13,7 +13,6 @@ from types import ModuleType
 from typing import Any, Final
 
 from meshwit.lazy import is_installed
-from meshwit.moved_modules import use_released_name
 from meshwit.pycall.assignments.places import replay_at_once
 from meshwit.pycall.assignments.replay import AssignmentReplay
 from meshwit.pycall.pickling.by_value import FUNCTIONS
@@ -201,6 +200,3 @@ def _clear_caches(modules: list[ModuleType]) -> None:
         for value in list(vars(module).values()):
             if type(value) is _CACHED:
                 value.cache_clear()
-
-
-use_released_name(__name__)

@@ -32,7 +32,6 @@ from meshwit.blob import Blob, BlobSource
 from meshwit.files.output_capture import rewrite_output
 from meshwit.files.unpacked_modules import ABOVE
 from meshwit.lazy import lazy_module
-from meshwit.moved_modules import use_released_name
 from meshwit.named_paths.running_strings import is_hidden
 from meshwit.outcome import PickledError
 from meshwit.pycall.caller_system import CallerSystem
@@ -738,6 +737,3 @@ def asks_for_itself(*, is_whole_path: bool = False) -> bool:
 def _network_folders() -> tuple[str, ...]:
     """Mount points of network drives. Only Windows reaches a server by its name."""
     return (*(["\\\\"] if os.sep == "\\" else []), *list_network_mounts())
-
-
-use_released_name(__name__)

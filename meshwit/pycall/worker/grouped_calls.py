@@ -13,7 +13,6 @@ from typing import Any, Final, NamedTuple
 from meshwit.blob import Blob
 from meshwit.files.output_capture import Capture
 from meshwit.model.joined_output import split_streams
-from meshwit.moved_modules import use_released_name
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.call_loading import CallLoading
 from meshwit.pycall.pickling.call_pickles import function_of, loaded, pickled_reason, pickled_result
@@ -140,4 +139,3 @@ def _kept(head: bytes, buffers: list[memoryview]) -> tuple[Any, ...]:
 
 
 CallLoading.group_runner = call_all
-use_released_name(__name__)

@@ -9,7 +9,6 @@ from contextlib import suppress
 from typing import Final
 
 from meshwit.files.output_capture import Capture
-from meshwit.moved_modules import use_released_name
 from meshwit.pycall.local_connection import Address, connect
 from meshwit.pycall.pickling.call_pickles import answer_of
 from meshwit.pycall.worker.journalling.change_watch import ChangeWatch
@@ -31,6 +30,3 @@ def _answer(call: bytes) -> bytes:
     if ChangeWatch.current is not None:
         ChangeWatch.current.end_call()
     return pickle.dumps((outcome, Capture.current.take()), protocol=5)
-
-
-use_released_name(__name__)

@@ -8,8 +8,6 @@ import warnings
 from collections.abc import Sequence
 from typing import Any, Final
 
-from meshwit.moved_modules import use_released_name
-
 type WarningFilter = tuple[str, re.Pattern[str] | None, tuple[str, str], re.Pattern[str] | str | None, int]
 """An entry of `warnings.filters` that gives its category by module and name, since tasks may never need its package."""
 HANDLED: Final = "!"
@@ -77,6 +75,3 @@ def logs_elsewhere() -> bool:
     return any(getattr(each, "stream", each) is not sys.stderr for each in logging.root.handlers) or any(
         not isinstance(handler, logging.NullHandler) for logger in named_loggers() for handler in logger.handlers
     )
-
-
-use_released_name(__name__)
