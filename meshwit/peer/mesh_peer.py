@@ -57,6 +57,8 @@ RELINK_WITHIN_S: Final = 15.0
 """How long after a restart new jobs wait for those peers. Lower fails a job that only one of them can run; higher
 delays jobs if one was switched off meanwhile."""
 MEET_EVERY_S: Final = 0.01
+OFFERED_WITHIN_S: Final = 8.0
+"""Wait for a linked member to offer its slots. Lower leaves out a busy one; higher delays jobs if it hangs."""
 SEEN_WITHIN_S: Final = 0.5
 """Time in which multicast finds members nearby, also those that have moved to another address."""
 LEAVE_AFTER_S: Final = 0.5
@@ -232,18 +234,26 @@ class MeshPeer:
     async def meet(self, within_s: float) -> None:
         """Wait until another member can work for jobs. Returns at once if the address book is empty.
 
-        It also returns early if no member is linked, none is being dialled, and `SEEN_WITHIN_S` have passed.
+        `within_s` limits the wait for a link. It ends after `SEEN_WITHIN_S` if no member is being dialled.
         """
         parts = self.parts
         loop = asyncio.get_running_loop()
-        begun = loop.time()
-        has_addresses = bool(parts.book.peers or parts.book.hosts)
-        while has_addresses and loop.time() - begun < within_s:
-            if len(parts.jobs.engine.leader_service.workers) > 1:
+        if not (parts.book.peers or parts.book.hosts):
+            return
+        waited_s = 0.0
+        while len(parts.jobs.engine.leader_service.workers) <= 1:
+            if parts.links.links:
+                limit_s = OFFERED_WITHIN_S
+            elif parts.contact.finder.is_trying:
+                limit_s = within_s
+            else:
+                limit_s = SEEN_WITHIN_S
+            if waited_s > limit_s:
                 return
-            if not (parts.links.links or parts.contact.finder.is_trying) and loop.time() - begun > SEEN_WITHIN_S:
-                return
+            before = loop.time()
             await asyncio.sleep(MEET_EVERY_S)
+            # Time in which a busy device did not run this loop says nothing about the other members.
+            waited_s += min(loop.time() - before, 2 * MEET_EVERY_S)
 
     def count_dependent_jobs(self) -> int:
         """Count the streams and jobs that need this peer: those it leads that no standby could resume, and finished

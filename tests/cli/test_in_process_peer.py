@@ -63,6 +63,22 @@ Job:Main(String:notes, String:gate, Int:count = 6)
     IntCollection:passed = Grid.ForEach(x in Int.Range(0, count)) => Gate.Pass(x, notes, gate);
 }
 """
+SLOW_START = """
+import sys, time
+from meshwit.cli import main
+from meshwit.client.device import peer_thread
+
+def delay(event, arguments):
+    if event == "import" and arguments[0] == "meshwit.peer.startup":
+        until = time.monotonic() + 1.5 * peer_thread.START_WITHIN_S
+        while time.monotonic() < until:
+            pass
+        print("delayed", file=sys.stderr)
+
+peer_thread.START_WITHIN_S = 2.0
+sys.addaudithook(delay)
+main()
+"""
 
 
 def until(true: Callable[[], Any], what: str, instead: Callable[[], object] = str) -> Any:
@@ -246,6 +262,14 @@ def test_quiet_plan_lists_other_devices(pair, work):
     assert "ash" in out
     assert "birch" in out
     assert err == ""
+
+
+def test_slow_start_on_a_busy_device_still_uses_mesh(pair, work):
+    command = [sys.executable, "-c", SLOW_START, *work.arguments, "--plan"]
+    done = subprocess.run(command, env=pair[1].environment, capture_output=True, text=True, timeout=PATIENCE_S)
+
+    assert "delayed" in done.stderr
+    assert "ash" in done.stdout, done.stderr
 
 
 def test_waits_for_stopping_peer(pair, work):

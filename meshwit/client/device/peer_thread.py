@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import importlib
 import logging
+import os
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -20,6 +21,7 @@ from meshwit.peer.control.api import MeshView, PeerError
 from meshwit.peer.control.peer_options import UpError, UpOptions
 from meshwit.peer.trust.errors import ProfileHeldError, TrustError
 from meshwit.peer.trust.file_lock import FileLock
+from meshwit.system.start_watch import StartWatch
 
 if TYPE_CHECKING:
     from meshwit.peer.mesh_peer import MeshPeer
@@ -27,9 +29,9 @@ if TYPE_CHECKING:
 TURN_FILE: Final = "turn"
 """Locked in the folder of a member while a command is its peer, or `meshwit up` starts; see `device.startup_lock`."""
 START_WITHIN_S: Final = 20.0
-"""Limit for a busy device; usually the start takes one second."""
+"""Usually the start takes one second. It may take longer than this only while it keeps using the processor."""
 MEET_WITHIN_S: Final = 2.0
-"""Longest wait for other members before the peer is used.
+"""Longest wait for a link to another member before the peer is used.
 
 A job that is shared out before the others are linked begins alone, and a short one stays alone. Members on the same
 network are linked within a quarter of a second. Slower ones join while the job runs. A peer that has nobody to wait for
@@ -128,10 +130,13 @@ class InProcessPeer:
         """Start the peer, and return its mesh once it answers and others had time to link. Raises UpError and
         PeerError."""
         self._thread.start()
+        watch = StartWatch(os.getpid())
         until = time.monotonic() + START_WITHIN_S
         while not wait([self._ready], WAIT_SLICE_S).done:
             if time.monotonic() > until:
-                raise UpError(f"it has not started within {START_WITHIN_S:g} s")
+                if not watch.has_progressed():
+                    raise UpError(f"its start has made no progress for {START_WITHIN_S:g} s")
+                until = time.monotonic() + START_WITHIN_S
         try:
             return self._ready.result()
         except asyncio.CancelledError:

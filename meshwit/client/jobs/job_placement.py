@@ -209,7 +209,9 @@ def _send_to_peer[T](
         with contextlib.suppress(KeyboardInterrupt, PeerError):  # the job exists, so its caller must get the id
             sending.report(client, getattr(started, "id", str(started)), submit)
         return started
-    except control_client.NoAnswerError:
+    except control_client.NoAnswerError as error:
+        if not needs_peer:
+            request.explain(f"{error.message}: this process runs the job alone")
         return None
     except control_client.OtherVersionError as error:
         request.explain(f"{error.message}: this process runs the job alone ({error.hint})")
