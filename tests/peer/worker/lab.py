@@ -49,9 +49,11 @@ class Lab(Controller):
 
     @activity
     def Pass(self, x: Int, path: String, gate: String) -> Int:
-        """Appends its argument to a file, and waits until the number in another one is greater."""
+        """Does what `Note` does, and waits for its turn. The number in `gate` says how many runs may end."""
         self.Note(x, path, 0.0)
-        while int(Path(gate).read_text() or 0) <= x:
+        lines = Path(path).read_text().splitlines()
+        turn = len(lines) - lines[::-1].index(f"{x} {os.getpid()}")
+        while int(Path(gate).read_text() or 0) < turn:
             time.sleep(0.005)
         return x * x
 

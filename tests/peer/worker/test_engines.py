@@ -127,6 +127,7 @@ def test_remote_failure_looks_like_local(stage):
 
 
 def test_peer_loss_repeats_no_finished_work(stage, tmp_path):
+    """The gate counts runs, not items: the scheduler samples the whole range, in an order that depends on timing."""
     leader, gone, _ = stage.engines
 
     async def main():
@@ -135,18 +136,21 @@ def test_peer_loss_repeats_no_finished_work(stage, tmp_path):
         gate.write_text("0")
         job = WatchedJob(leader, PASSES, str(path), str(gate), 60)
         await until(lambda: len({line.split()[1] for line in path.read_text().splitlines()}) == 3, "all are at it")
+        gate.write_text("3")
+        await until(lambda: job.peers.get("e1"), "an item is done there")
         gate.write_text("30")
-        await until(lambda: sum(job.peers.values()) >= 20 and job.peers.get("e1"), "a third is done, some of it there")
+        await until(lambda: sum(job.peers.values()) >= 20, "a third is done")
         finished = set(leader.leader_service.outcome(job.job).partial["ys"])
         assert 20 <= len(finished) <= 30
+        before = noted(path)  # on a busy machine, a late item may have had a backup run
         stage.mesh.cut(leader, gone)
-        gate.write_text("60")
+        gate.write_text("1000")
         outcome = await job.ends()
         assert outcome.state == "completed", outcome.error
         assert outcome.variables["ys"] == [x * x for x in range(60)]
         began = noted(path)
         assert set(began) == set(range(60))
-        assert {item for item, times in began.items() if times > 1} & finished == set()
+        assert finished.isdisjoint(began - before)
         stage.mesh.link(leader, gone)
 
     stage.run(main())
