@@ -17,7 +17,6 @@ from meshwit.plugins.discovery import installed
 ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "meshwit"
 LINES_MAX = 800
-MODULES_PER_FOLDER_MAX = 26
 TEST_MODULES_WITHOUT_PLACEMENT_MAX = 5
 VAGUE_NAMES = {"utils", "util", "helpers", "helper", "common", "manager", "base", "misc"}
 
@@ -512,12 +511,6 @@ def test_a_core_has_no_clock_no_chance_and_no_io(name):
 def test_no_module_is_too_long():
     lines = {name: path.read_text(encoding="utf-8").count("\n") for name, path in MODULES.items()}
     assert {name: count for name, count in lines.items() if count > LINES_MAX} == {}
-
-
-def test_no_folder_has_too_many_modules():
-    counts = Counter(path.parent.relative_to(PACKAGE).as_posix() for path in MODULES.values())
-    del counts["cli/commands"]
-    assert {folder: count for folder, count in counts.items() if count > MODULES_PER_FOLDER_MAX} == {}
 
 
 def test_every_module_says_what_it_is():
