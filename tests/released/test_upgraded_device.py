@@ -49,7 +49,7 @@ if sys.argv[1] == "fetch":
     print(meshwit.fetch("draws"))
 else:
     options = {"keep_results": True} if sys.argv[1] == "keep" else {}
-    print(list(meshwit.map(draw, [Trial(1)], name="draws", **options)))
+    print(list(meshwit.map(draw, [Trial(1)], name="draws", requires="home", **options)))
 """
 """A class of the main module is pickled through functions of meshwit, so its fingerprint depends on their names."""
 
@@ -90,14 +90,18 @@ def upgraded(request: pytest.FixtureRequest) -> Iterator[Upgraded]:
     def install(desk):
         # An upgrade leaves the variables as they are, and they are an input of cached runs.
         (desk.base / "installed").symlink_to(request.param.unpack(desk.base / "code"))
-        desk.caller.variables |= environment(desk.base / "installed") | {"PYTEST_CURRENT_TEST": ""}
+        for device in desk.devices:
+            device.variables |= environment(desk.base / "installed") | {"PYTEST_CURRENT_TEST": ""}
         desk.give(desk.base / "code")  # so that Python compiles it only once
 
-    with desk_of(1, *OPTIONS, prepare=install) as desk:
-        device = desk.caller
+    with desk_of(2, *OPTIONS, prepare=install) as desk:
+        device, other = desk.devices
         shells = {name: desk.shell(name) for name in LINES}
         released_version = device.run_ok("--version")
-        printed = {name: shells[name](line).stdout for name, line in LINES.items()}
+        printed = {}
+        for name, line in LINES.items():
+            printed[name] = shells[name](line).stdout
+            other.stop()  # only the map needs it, because 0.1.3 and 0.1.4 run none on a peer that is alone
         wait_for((shells["delivered"].folder / "b.new").exists, "the files are delivered", device)
         device.stop()
         (desk.base / "installed").unlink()

@@ -176,7 +176,9 @@ class JobServices:
     def _open_view_access(self, step: int, leader: PeerId, tenant: str = "") -> ViewAccess | None:
         has_stand_in = any(job.folder_setup and job.submitter != self.me for job in self.leader_service.jobs)
         is_alone = leader == self.me and not self._device.linked_peers() and not has_stand_in
-        access: ViewAccess | None = None if is_alone else self._view_service().access_for(step, leader, tenant)
+        if is_alone and not tenant:  # a named map asks with a tenant, and needs a view to observe its calls
+            return None
+        access: ViewAccess = self._view_service().access_for(step, leader, tenant)
         return access
 
     def _view_service(self) -> Any:
