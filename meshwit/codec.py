@@ -54,9 +54,9 @@ would never end here."""
 
 _TUPLE, _INT, _BYTES, _DECIMAL, _DATETIME, _TIMEDELTA, _UUID, _ARRAY, _SCALAR, _REGISTERED, _TUPLES = range(1, 12)
 _ENCODED: Final = 12
-"""Only between a peer and its own worker processes: older peers do not know it."""
+"""Only between a peer and its own worker processes."""
 _COLUMNS: Final = 13
-"""A `ColumnTable`. Peers of version 0.1.0 do not know it."""
+"""A `ColumnTable`."""
 _EXTENSION_MARKS: Final = b"\xc7\xc8\xc9\xd4\xd5\xd6\xd7\xd8"
 _EXTENSION_STARTS: Final = {0xC7: 3, 0xC8: 4, 0xC9: 6}
 """The offset of an extension's data, which follows its code, by the first byte."""

@@ -216,21 +216,11 @@ class JobWaiting(Event, frozen=True, tag="queued"):
     starts_at: float | None = None
 
 
-PROTECTED = "protected:"
-"""Begins the text of a `ProtectionChanged` if the job can end without its submitter's device."""
-
-
 class ProtectionChanged(Event, frozen=True, tag="protection"):
     """A long job can now end without its submitter's device, or cannot. `text` says which, and why."""
 
     text: str
-    is_protected: bool | None = None
-    """None from peers up to version 0.1.3."""
-
-    @property
-    def outlasts_submitter(self) -> bool:
-        """Whether the job can end without that device."""
-        return self.text.startswith(PROTECTED) if self.is_protected is None else self.is_protected
+    is_protected: bool = False
 
 
 class Lane(msgspec.Struct, frozen=True):
@@ -344,7 +334,7 @@ class JobHeld(Event, frozen=True, tag="held"):
 
 
 class Completed(Event, frozen=True, tag="completed"):
-    """The job ended successfully; last event. `times` is None if it ran no task, or an older release led it."""
+    """The job ended successfully; last event. `times` is None if it ran no task, or its stored events lack them."""
 
     times: TimeAccount | None = None
 

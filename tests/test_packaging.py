@@ -14,7 +14,6 @@ from hatchling.builders.wheel import WheelBuilder
 
 import meshwit
 from meshwit.extras import EXTRAS
-from meshwit.version import JOB_PROTOCOL
 from tests.released.releases import environment, releases
 
 ROOT = Path(__file__).parents[1]
@@ -74,7 +73,6 @@ def test_nothing_advises_to_install_the_name_from_pypi():
     assert [path.name for path in files if advice.search(path.read_text("utf-8"))] == []
 
 
-def test_version_and_job_protocol_are_new():
+def test_version_is_new():
     released = {wheel.name.split("-")[1] for release in releases() for wheel in release.folder.glob("*.whl")}
     assert meshwit.__version__ not in released
-    assert f"0.1.{len(released)}" == JOB_PROTOCOL, "its last number counts the released versions"

@@ -8,7 +8,7 @@ from pathlib import Path
 from meshwit.bench.score_cache import cached_scores
 from meshwit.bench.scores import Scores
 from meshwit.cli.output.terminal import sanitize
-from meshwit.client.connection.control_client import ControlClient, NoAnswerError, OtherVersionError, find_all
+from meshwit.client.connection.control_client import ControlClient, NoAnswerError, find_all
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.peer.control.api import PeerError, RateView
 
@@ -33,7 +33,7 @@ def request_scores(peer: ControlClient, folder: Path, fingerprint: str) -> Score
     before = cached_scores(folder, fingerprint)
     try:
         peer.bench()
-    except NoAnswerError, OtherVersionError:
+    except NoAnswerError:
         return None
     except PeerError as error:
         raise CommandError(sanitize(error.message), error.hint, ExitCode.FAILED) from None
@@ -51,7 +51,7 @@ def request_rate(peer: ControlClient, activity: str) -> RateView | None:
     """
     try:
         return peer.rate(activity)
-    except NoAnswerError, OtherVersionError:
+    except NoAnswerError:
         return None
     except PeerError as error:
         raise CommandError(sanitize(error.message), error.hint, ExitCode.FAILED) from None

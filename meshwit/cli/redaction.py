@@ -24,7 +24,7 @@ VALUE_CHARS_MIN: Final = 8
 _PUBLIC_JOB_STRINGS: Final = frozenset({"id", "kind", "state", "leader", "submitter", "time_summary", "protection"})
 """A job's name and title default to its command, and other strings quote those of other jobs, or an item's input."""
 
-# Logs and explanations also come from earlier releases, so these messages are recognized instead of being marked.
+# Stored logs and explanations are plain text, so these messages are recognized instead of being marked.
 # Each pattern's group stays, and the rest of its match is removed.
 _PRIVATE_PARTS: Final = (
     rf"({join_tokens.PREFIX}|{pairing_tokens.PREFIX}|{REPLY_PREFIX})[a-z2-7]{{16,}}",

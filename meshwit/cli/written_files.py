@@ -4,7 +4,7 @@ from pathlib import Path
 
 from meshwit.cli.result_options import ResultOptions
 from meshwit.client import console
-from meshwit.client.connection.control_client import ControlClient, NoAnswerError, OtherVersionError
+from meshwit.client.connection.control_client import ControlClient, NoAnswerError
 from meshwit.client.jobs.result_files import ResultOwner, write_files
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.model.display_text import count_text, sanitize
@@ -30,8 +30,6 @@ def fetch_written(
     try:
         written = client.call(f"jobs/{view.id}/written", WrittenFiles)
         is_elsewhere = has_written and view.submitter_id not in ("", client.mesh().me.id)
-    except OtherVersionError:
-        return []
     except NoAnswerError as reason:  # the job was followed to its end through another peer
         return [f"cannot ask for the files that it wrote: {reason}"] if has_written and options.given_out else []
     if is_elsewhere:

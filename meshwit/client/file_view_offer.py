@@ -30,13 +30,11 @@ def choose_terms(requires: str, members: Sequence[PeerView], program: str = "") 
     names = {condition.name for condition in conditions(requirement)}
     parts = requirement.parts if isinstance(requirement, Every) else [requirement]
     is_required = any(isinstance(part, Has) and part.name == FILE_VIEW for part in parts)
-    own = next((member.capabilities for member in members if member.me), {FILE_VIEW: True})
+    own = next((member.capabilities for member in members if member.me), {})
     if SYSTEM.name != "linux":
         obstacle = "this device does not run Linux"
     elif not is_wanted(os.environ) or own.get(OBSTACLE) == TURNED_OFF:
         obstacle = TURNED_OFF
-    elif FILE_VIEW not in own:
-        obstacle = "this device's peer is older: restart it"
     elif program and not shutil.which(program):
         obstacle = f"{program} is not installed here"
     elif not is_required and any(name.startswith(PROGRAM) for name in names):

@@ -100,8 +100,6 @@ class Stream(abc.ABC):
         """This device's name in output prefixes; empty if it is alone."""
         self.hint = ""
         """Advice that is added to the error if the stream ends without all outcomes."""
-        self.takes_blobs = True
-        """Large buffers of pickled calls may be blobs; False at a running peer of the first release."""
         self.tasks_max = WINDOW_MAX
         """Maximum items in flight."""
         self.limit: TaskLimit | None = None

@@ -9,8 +9,6 @@ import msgspec
 
 BUILDS_ENVIRONMENTS: Final = "python.environments"
 """The capability of a peer that builds them."""
-RUNS_PYTHON_COMMANDS: Final = "python.commands"
-"""The capability of a peer that also builds them for a `PythonCommand`."""
 BUILT_PYTHON_VARIABLE: Final = "MESHWIT_BUILT_PYTHON"
 """Gives the worker processes of a step its `BuiltPython` as JSON. It is empty until that exists."""
 NOT_BUILT: Final = "python"
@@ -94,7 +92,7 @@ class CallerPython(msgspec.Struct, frozen=True):
         plugins: those of the loaded modules that provide entry points, by group.
         indexes: its package indexes other than PyPI.
         index_packages: all that an index can provide, where that is known.
-        command: if it describes the interpreter of a command. Earlier releases drop this, and build nothing for it.
+        command: if it describes the interpreter of a command.
     """
 
     version: _Word

@@ -118,7 +118,7 @@ class FileStore:
 
     @cached_property
     def _legacy(self) -> dict[str, _Checksum]:
-        """The exported files that releases up to f2d1104 recorded."""
+        """The exported files in the format that came before the path records."""
         try:
             data = self._records.folder.with_name("written-files.json").read_bytes()
             known = msgspec.json.decode(data, type=dict[str, tuple[int, int]])

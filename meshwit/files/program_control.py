@@ -7,12 +7,10 @@ caller's messages to one, and returns the content of the other. Messages state t
 import contextlib
 import os
 from pathlib import Path
-from typing import IO, Annotated, Final
+from typing import IO, Annotated
 
 import msgspec
 
-ATTACHED_PROGRAMS: Final = "programs.attached"
-"""The capability of a peer that supports this."""
 type ControlKey = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$", max_length=32)]
 
 

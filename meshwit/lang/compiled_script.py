@@ -342,10 +342,10 @@ class CompiledScript(msgspec.Struct, frozen=True, dict=True):
     filename: str
     offer: Offer
     file_tasks: bool = True
-    """False to issue each file access of a Grid item as its own call and to record tables by row, as releases up to
-    f2d1104 do. It changes the job's records, so it is fixed when the job is submitted."""
+    """False to issue each file access of a Grid item as its own call and to record tables by row, as job records
+    of format 1 do."""
     prepared_writes: bool = True
-    """False to treat only the items that use an `Activity.prepares_write` that way, as releases up to 2013aef do."""
+    """False to treat only the items that use an `Activity.prepares_write` that way, as some stored jobs do."""
     layout: CallLayout = USUAL_LAYOUT
 
     def __reduce__(self) -> tuple[Any, ...]:

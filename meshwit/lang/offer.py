@@ -159,7 +159,7 @@ class Activity(msgspec.Struct, frozen=True):
     takes_lazy: bool = False
     """The source of a control activity may be a `LazyValue`."""
     prepares_write: bool = False
-    """Its task encodes the file that the leader then writes. Releases up to 0.1.2 cannot defer such an activity."""
+    """Its task encodes the file that the leader then writes."""
     sees_own_files: bool = False
     """It is `local`, and where its job has saved a file under another name, it finds that version or uses no file."""
 

@@ -4,7 +4,7 @@ A warning states a fact: data was dropped, changed or overwritten. The caller of
 process for its tasks, the interpreter for inline calls. `reporting.warning_groups` groups them by code.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
@@ -59,8 +59,3 @@ def collect_warnings() -> Iterator[list[ActivityWarning]]:
         yield collected
     finally:
         _collected.reset(token)
-
-
-def as_output(warnings: Iterable[ActivityWarning]) -> str:
-    """Format warnings as printed lines."""
-    return "".join(f"{each}\n" for each in warnings)

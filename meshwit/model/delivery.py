@@ -7,7 +7,7 @@ import msgspec
 
 
 class JobKind(enum.StrEnum):
-    """The command or function that made a job. Fields hold it as a string, since later releases may add kinds."""
+    """The command or function that made a job. Fields hold it as a string, so that any stored job opens."""
 
     SCRIPT = "script"
     RENDER = "render"

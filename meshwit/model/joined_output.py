@@ -1,7 +1,6 @@
 """The stdout and stderr of a task in one string, as messages carry them.
 
-Only tasks of a program that sets `CallerContext.separate_stderr` have a stderr part. Older peers drop that field, so
-they never receive one.
+Only tasks of a program that sets `CallerContext.separate_stderr` have a stderr part.
 """
 
 from typing import Final

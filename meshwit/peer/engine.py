@@ -70,7 +70,6 @@ from meshwit.requirements.installed_programs import FINDS_PROGRAMS
 from meshwit.requirements.resources import device_supply
 from meshwit.system import SYSTEM
 from meshwit.system.home import PROMISED_FOLDER
-from meshwit.version import JOB_PROTOCOL
 from meshwit.workspace.file_view.availability import FILE_VIEW, is_wanted, view_capabilities
 
 if TYPE_CHECKING:
@@ -195,7 +194,7 @@ class JobEngine:
             "scratch": str(self.scratch.path),
             "tags": {tag: owner for tag, owner in tags.items() if owner},
             "packages": msgspec.to_builtins(self._packages),
-            "meshwit": JOB_PROTOCOL,
+            "meshwit": meshwit.__version__,
         }
 
     async def __aenter__(self) -> JobEngine:

@@ -18,7 +18,7 @@ import msgspec
 from meshwit.bench.capabilities import capabilities
 from meshwit.bench.cores import usable_cores
 from meshwit.bench.gpus import known_gpus
-from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS, RUNS_PYTHON_COMMANDS
+from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS
 from meshwit.extras import install_command
 from meshwit.lazy import is_installed
 from meshwit.model.signed_records import RECORD_BYTES_MAX
@@ -53,7 +53,6 @@ from meshwit.peer.mesh.peer_records import ENDS_AT, MemberProfile, encode, sanit
 from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, rest_of_device, save_state
 from meshwit.peer.people.removals import PeopleRemoval
 from meshwit.peer.people.routes import people_routes
-from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS, PROTECTS_JOBS, TAKES_PACKAGES
 from meshwit.peer.transport.addresses import Address
 from meshwit.peer.transport.datagram_encryption import SALT_BYTES, Sealer
 from meshwit.peer.transport.datagrams import Datagrams
@@ -369,12 +368,11 @@ def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> 
         | ({ENDS_AT: int(options.ends_at)} if options.ends_at else {})
         | device_supply(options.resources or {}, known_gpus().found).capabilities()
         | view_capabilities()
-        | {ANSWERS_CALLS: True, PROTECTS_JOBS: True, TAKES_PACKAGES: True}
         | capabilities(options.properties or {})
         | function_capabilities(options.functions or (), pickle=options.allow_pickle)
     )
     if options.environments_bytes != 0:
-        found[BUILDS_ENVIRONMENTS] = found[RUNS_PYTHON_COMMANDS] = True
+        found[BUILDS_ENVIRONMENTS] = True
     if sandbox := sandbox_of(options):
         found |= sandbox.capabilities()
     for more in usable.values():

@@ -110,7 +110,7 @@ def name_build(distribution: metadata.Distribution, contents: Sequence[PackageFi
 
 
 def builds_differ(one: str, other: str) -> bool:
-    """True if two builds are known to differ. That of a peer up to version 0.1.3 is unknown, and empty."""
+    """True if two builds are known to differ. An unknown one is empty."""
     ours, theirs = one.split("-"), other.split("-")
     return bool(one and other) and (ours[0] != theirs[0] or (ours[1:2] == theirs[1:2] and ours != theirs))
 

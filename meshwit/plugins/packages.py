@@ -37,7 +37,7 @@ class ControllerPackage(msgspec.Struct, frozen=True):
         distribution: its name.
         version: its version.
         files: digest of the installer's list of files, which shows that it was installed again. Empty if there is none.
-        build: see `plugins.builds`; empty for meshwit itself, whose peers compare `JOB_PROTOCOL`.
+        build: see `plugins.builds`; empty for meshwit itself, whose peers compare `PROTOCOL`.
         contents: the files of that build.
     """
 
@@ -129,7 +129,7 @@ def describe_change(package: ControllerPackage, *, with_data: bool = True) -> st
 
 def advertised_version(package: ControllerPackage) -> str:
     """The package version that a peer advertises. If the package has changed, this is a message that matches no
-    version, so peers of all releases exclude this one and show it as the reason."""
+    version, so other peers exclude this one and show it as the reason."""
     if not describe_change(package, with_data=False):
         return package.version
     now = _current_metadata(package)

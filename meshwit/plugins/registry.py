@@ -21,7 +21,7 @@ from meshwit.plugins.programs.locations import command_of
 from meshwit.plugins.requires import programs_in
 from meshwit.plugins.structs import StructType, constructor, records_in
 from meshwit.requirements.installed_programs import PROGRAM
-from meshwit.version import JOB_PROTOCOL
+from meshwit.version import __version__
 
 OWN = "meshwit.plugins."
 """Controllers that ship with meshwit. Their results have the declared types, and they never change their arguments."""
@@ -325,11 +325,11 @@ def load_controller(reference: str) -> Controller:
 def controller_versions(registry: Registry) -> dict[str, str]:
     """Return the version of each controller by its reference (`module:class`).
 
-    Built-in controllers, and those that are not installed as a package, have `JOB_PROTOCOL` as their version.
+    Built-in controllers have the version of meshwit, and those that are not installed as a package have "0".
 
     An entry point may name a class in a module that only imports it, so the package decides which distribution it
     belongs to. The versions are those that the registry was loaded from, also after an upgrade.
     """
     installed = {package: found.version for package, found in registry.packages.items()}
-    installed[package_of(__name__)] = JOB_PROTOCOL
-    return {one: installed.get(package_of(one), JOB_PROTOCOL) for one in registry.controllers}
+    installed[package_of(__name__)] = __version__
+    return {one: installed.get(package_of(one), "0") for one in registry.controllers}

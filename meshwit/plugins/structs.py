@@ -123,7 +123,7 @@ class StructType(ScriptType):
         return [getattr(value, field) for field in self._fields]
 
     def _decode(self, data: Any) -> object:
-        # Fields that an older peer lacks take their defaults. Those that a newer one added mean something to it.
+        # Fields that an older version of the type lacks take their defaults. Further ones must not be dropped.
         if len(data) > len(self._fields):
             raise CodecError(
                 f"{self.name} has {len(self._fields)} fields here, and {len(data)} were received: another "

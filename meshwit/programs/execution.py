@@ -20,7 +20,6 @@ from meshwit.named_paths.command_needs import CommandNeeds
 from meshwit.programs.in_place.supervised_run import run_in_place
 from meshwit.programs.local_copy import HomeCopy
 from meshwit.programs.messages import (
-    BEYOND_FOLDER,
     HOME_VARIABLE,
     Packed,
     RunOutcome,
@@ -180,8 +179,7 @@ class _Execution:
             lineage = unpack([encoded.read()], Lineage) if request.lineage else [(b"above", []), (b"folder", [])]
         workspace.allows_decoys = not self._host.is_own
         workspace.move_below(lineage, self._home, is_validated=bool(request.job), drive=self._real_root or b"")
-        files = {path: entry for path, entry in request.files.items() if path != BEYOND_FOLDER}
-        workspace.lay_out([*workspace.read_layers(request.layers), files], is_partial=request.is_partial)
+        workspace.lay_out([*workspace.read_layers(request.layers), request.files], is_partial=request.is_partial)
         return ""
 
     def _find_confined_snap(self, folder: Path) -> str:

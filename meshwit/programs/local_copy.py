@@ -142,7 +142,7 @@ class HomeCopy:
 
 
 def _works_side_by_side(request: RunRequest) -> bool:
-    """Commands that are each a job of their own take turns in place, as do the runs of earlier releases."""
+    """Commands that are each a job of their own take turns in place, as do runs without a supervisor."""
     return bool(request.supervisor_port) and not request.is_only_run
 
 

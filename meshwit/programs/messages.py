@@ -21,8 +21,6 @@ from meshwit.workspace.transient_contents import BundledParts
 
 HOME_VARIABLE: Final = "MESHWIT_RUN_HOME"
 """A secret and the caller's folder in hexadecimal, joined by `:`. Like all such variables, it stays on the device."""
-BEYOND_FOLDER: Final = b".."
-"""Among the `files` of a request, this says that its paths are not all plain. Earlier releases refuse that name."""
 type Packed = tuple[bytes, list[Blob]]
 """An encoded message, and the blobs that the mesh must deliver with it."""
 

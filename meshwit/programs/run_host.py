@@ -46,7 +46,7 @@ class RunHost(NamedTuple):
     replacements: Mapping[tuple[str, ...], Sequence[str]] = {}
 
     def has_windows_caller(self, request: RunRequest) -> bool:
-        """Whether a request comes from Windows. Earlier releases show that only by their variables."""
+        """Whether a request comes from Windows. A stored job may show that only by its variables."""
         return (self.is_own and request.system == "windows") or self.variables.get("OS") == "Windows_NT"
 
 

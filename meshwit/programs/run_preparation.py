@@ -19,7 +19,7 @@ from meshwit.model.display_text import one_line
 from meshwit.model.job_variables import folder_variables
 from meshwit.named_paths.classifier import PathClassifier, PathPlace
 from meshwit.named_paths.command_needs import CommandNeeds
-from meshwit.programs.messages import BEYOND_FOLDER, Packed, RunRequest, pack
+from meshwit.programs.messages import Packed, RunRequest, pack
 from meshwit.programs.missing_programs import list_programs, select_installed
 from meshwit.programs.portability.differing_tools import ANY_SYSTEM, CallerTools, LikeSystems
 from meshwit.programs.portability.git_tools import find_program
@@ -142,7 +142,7 @@ class CallerFolder:
         token: identifies the job in requests.
         job, title: name its journal, for live files. `Settlement` sets them.
         has_cache: False if it is not the caller's own folder, with which the run cache must be compared.
-        copies_outside: False if the paths outside it are not the caller's, or if its peer is too old for them.
+        copies_outside: False if the paths outside it are not the caller's.
         takes_transient: replies are only applied to the folder, and none comes from a lender; see `transient_contents`.
         requirements: what the job asks of its devices; part of the identity of a cached run.
         secret: see `HOME_VARIABLE`.
@@ -298,7 +298,7 @@ class CallerFolder:
         request = RunRequest(
             command=os.fsencode(replace_programs(command, self.interpreters)),
             layers=[part for layer in view.layers for part in layer.parts],
-            files=view.files if paths.is_plain else view.files | {BEYOND_FOLDER: PathEntry(EntryKind.FOLDER)},
+            files=view.files,
             append_only=list(map(os.fsencode, paths.append_only)),
             stdin=ContentPacker(self.store).data(stdin),
             pipes_stdin=bool(stdin) and options.pipes_stdin,
@@ -371,7 +371,7 @@ class CallerFolder:
         return list(map(os.fsencode, needs.list_all()))
 
     def request_leftovers(self) -> Packed:
-        """A request for the new files of this job's interrupted runs. A peer of an earlier release does nothing."""
+        """A request for the new files of this job's interrupted runs."""
         return pack(RunRequest(command=b"", job=self.token, wants_leftovers=True), (), self.store)
 
     @cached_property

@@ -225,7 +225,7 @@ class _KeptView:
             # `finish` resets both.
             stalled_s, fetched_bytes = (remote.waits.stalled_s, remote.fetched_bytes) if remote else (0.0, 0)
             inputs, answering_s, ended = view.take_trace(), view.measure_answering() - answered_s, time.thread_time()
-            changes, observed, read_blocks, *_ = view.finish(_choose_packer(program, job.caller), has_processes=False)
+            changes, observed, read_blocks, *_ = view.finish(_choose_packer(program), has_processes=False)
         if view.software is not None:
             stalled_s += view.software.use.stalled_s
         elif job.runs == 1:  # they include its software, which later runs find here
@@ -351,9 +351,8 @@ def _list_paths(caller: CallerProfile, local_paths: Sequence[bytes]) -> DevicePa
     return paths.replacing(map_local_paths(local_paths, variables, caller.user))
 
 
-def _choose_packer(program: RunningProgram, caller: CallerProfile) -> ContentPacker:
-    can_arrive = caller.device == _HOME or caller.fetches_transient
-    if program.request.takes_transient and can_arrive and isinstance(store := program.host.store, BlobStore):
+def _choose_packer(program: RunningProgram) -> ContentPacker:
+    if program.request.takes_transient and isinstance(store := program.host.store, BlobStore):
         return TransientPacker(store)
     return program.packer
 

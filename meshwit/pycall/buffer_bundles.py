@@ -1,7 +1,6 @@
 """Bundles the small buffers that consecutive calls repeat, such as the layers of a model, into one blob.
 
-A blob for each would cost more than sending it again. Reading a call with a bundle needs only the standard library, so
-workers of all releases can run it.
+A blob for each would cost more than sending it again.
 """
 
 import operator

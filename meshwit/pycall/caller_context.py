@@ -73,7 +73,7 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
         removed: deleted files of such modules, by module name.
         separate_stderr: the caller reads stdout and stderr separately; see `meshwit.model.joined_output`.
         authkey: the `multiprocessing` key that its managers require; empty on other devices.
-        serves_folder: its peer answers `FolderRequest`. An older peer drops this field.
+        serves_folder: its peer answers `FolderRequest`.
         python: lets its owner's devices build a matching environment; None to stay in those of the peers.
         temporary_identity: of its temporary folder, by which a peer recognizes that it shares that folder.
         source_packages: those that were installed from a folder or repository, by top-level module.
@@ -126,10 +126,10 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     """Only for the peer that serves its `view`; see `environments.loaded_files`."""
     report: bytes = b""
     """The file for their `CallReport`s, beside the change log of its map."""
-    compares_code: bool = False
-    """It knows `InputKind.CODE`. Callers up to version 0.1.2 compare modules by their bytes."""
+    unused: bool = False
+    """Keeps the following fields at the positions that they have in stored maps."""
     system: CallerSystem | None = None
-    """None if the caller or a peer on the way has a version up to 0.1.3."""
+    """A stored map may have none."""
     private_assignments: bytes = b""
     """The pickled values that `calls` lacks because they may hold passwords, by path; see `assignments.capture`."""
     program_imports: bytes = b""
@@ -139,7 +139,7 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     process: int = 0
     """Its process id, if its peer serves its files between its streams; see `peer.leader.persistent_callers`."""
     shown_folder: str = ""
-    """Its `folder`, which calls on its owner's devices are shown instead of their copy. An older peer drops this."""
+    """Its `folder`, which calls on its owner's devices are shown instead of their copy."""
     home: str = ""
     module_files: dict[str, str] = {}
     """The `__file__` of its own modules and of its main file, by name."""

@@ -1,7 +1,4 @@
-"""What a remote Python call asks the caller's device, besides fetching and committing files.
-
-An older peer refuses these queries, so every user of them has a fallback.
-"""
+"""What a remote Python call asks the caller's device, besides fetching and committing files."""
 
 import contextlib
 import hashlib

@@ -41,15 +41,12 @@ def choose_route(
     pool: PoolFeatures,
     retries: int,
     fits_by_name: Callable[[], object] = bool,
-    *,
-    has_large_code: bool = False,
 ) -> CallRoute:
     """Choose the route of calls.
 
     Args:
         fits_by_name: true if another device allows the function by name and the arguments are plain. It is costly, so
             it is called only if the answer matters.
-        has_large_code: the function is sent as a blob, and a device is too old to take that with a group.
     """
     if not any(pool) and fits_by_name():
         return CallRoute.BY_NAME
@@ -57,7 +54,7 @@ def choose_route(
         return CallRoute.PICKLED
     if pattern is CallPattern.SINGLE:
         return CallRoute.DIRECT
-    return CallRoute.GROUPED if pattern is CallPattern.SHORT_MAP and not has_large_code else CallRoute.PICKLED
+    return CallRoute.GROUPED if pattern is CallPattern.SHORT_MAP else CallRoute.PICKLED
 
 
 def import_name(fn: object) -> str:

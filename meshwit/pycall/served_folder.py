@@ -45,7 +45,7 @@ _PLAIN_PATTERNS: Final = bytes.maketrans(b"*?", b"__")
 class Describe(msgspec.Struct, frozen=True, tag=0, omit_defaults=True):
     """Asks for the entries, without the contents of files, that an access needs.
 
-    Paths are those of `workspace.paths`. An older peer refuses outside ones.
+    Paths are those of `workspace.paths`.
 
     Attributes:
         paths: single paths.

@@ -18,6 +18,11 @@ DEPTH_MAX = 50
 
 _MIRRORED: Final = {"<": ">", "<=": ">=", ">": "<", ">=": "<=", "==": "==", "!=": "!="}
 _RESERVED: Final = frozenset({"and", "or", "not", "true", "false"})
+_RETIRED: Final = {"python.commands": "python.environments"} | dict.fromkeys(
+    ("jobs.calls", "jobs.protects", "maps.files", "paths.live", "paths.local", "paths.outside", "programs.attached"),
+    "os",
+)
+"""Capabilities that stored jobs require and no peer lists, each with one that the same devices have."""
 _NAME: Final = re.compile(r"[^\W\d][\w+-]*(?:\.[\w+-]+)*")
 
 
@@ -143,7 +148,9 @@ class _Parser:
         if token.kind == "name":
             self._next += 1
             symbol = self._take(*OPERATORS)
-            return Compare(token.text, symbol, self._parse_value()) if symbol else Has(token.text)
+            if symbol:
+                return Compare(token.text, symbol, self._parse_value())
+            return Has(_RETIRED.get(token.text, token.text))
         value = self._parse_value('what is required: a name such as memory, `not` or "("')
         symbol = self._take(*OPERATORS)
         if not symbol:

@@ -35,7 +35,7 @@ class Resources(msgspec.Struct, frozen=True, omit_defaults=True):
         gpus: GPUs that no other task gets meanwhile, unless `gpu_memory_bytes` is set.
         gpu_memory_bytes: the task takes this much of each of its GPUs, and shares them with other such tasks.
         named: names and amounts, sorted.
-        tasks_per_slot: this many programs or calls may share a slot. A worker may allow fewer, and older ones one.
+        tasks_per_slot: this many programs or calls may share a slot. A worker may allow fewer.
         threads: it may use this many of the cores that are free when its step opens, without taking them.
     """
 

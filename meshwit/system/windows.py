@@ -37,7 +37,7 @@ else:
     _handles = lazy_module("meshwit.system.disks.windows_handles")
 
 _LOCKED_BYTE: Final = 1 << 20
-"""A locked byte cannot be read, so it is far past the content. All releases must lock the same one."""
+"""A locked byte cannot be read, so it is far past the content."""
 _SIO_UDP_CONNRESET: Final = 0x9800000C
 _TCP_MAXRT: Final = 5
 _CPU_KEY: Final = r"HARDWARE\DESCRIPTION\System\CentralProcessor\0"

@@ -120,10 +120,9 @@ class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
         seen: the earlier state of the changed and read paths, if the caller's own device made the copy.
         is_approximate: the copy differs from the folder in a way that can make a program fail.
         with_copy_path: changed files that contain the path of the copy.
-        was_cleaned: a cleaner of old files has visited the copy. Earlier releases learn that from `special`.
+        was_cleaned: a cleaner of old files has visited the copy.
         swept: deleted files that such a cleaner may have taken.
-        needs: the run has not started, because the device needs this `Completeness`. Earlier releases learn that
-            from the paths that count as missed.
+        needs: the run has not started, because the device needs this `Completeness`.
         was_searched: another program has gone through the copy, and may be the one that used or missed paths.
         unused: the beginning of an absolute path that was made to lead into the copy, and that it has not used.
         proven_usage: that of its request, if it has used all such paths.

@@ -58,20 +58,20 @@ def test_a_job_blocks_what_would_break_it(unfinished, new, blocks, version):
 
 def test_a_device_catches_up_while_the_others_work():
     stale, empty = view("stale", "1.0"), view("empty", "", "")
-    devices = [view("den", "1.0", "new"), view("released", "1.0", ""), stale, empty]
+    devices = [view("den", "1.0", "new"), view("silent", "1.0", ""), stale, empty]
     assert plan_installation(package("1.0"), devices, [job("running", build="new")]) == ([stale, empty], [])
     assert plan_installation(package("1.0"), devices, []) == (devices, [])
 
 
-def test_scripts_of_earlier_releases_count_as_using_all_that_their_leader_has():
+def test_scripts_of_a_leader_that_does_not_report_count_as_using_all_that_it_has():
     reports = {"den": PackageReport([job("running")]), "otter": PackageReport([job("running")])}
-    peers = [view("den", "1.0"), view("otter", "1.0"), view("released", "0.9", "")]
+    peers = [view("den", "1.0"), view("otter", "1.0"), view("silent", "0.9", "")]
     views = [
         JobView(id="j1", state="paused", leader="den"),
         JobView(id="j2", leader="den"),
-        JobView(id="j3", leader="released"),
-        JobView(id="j4", leader="released", state="completed"),
-        JobView(id="j5", leader="released", kind="render"),
+        JobView(id="j3", leader="silent"),
+        JobView(id="j4", leader="silent", state="completed"),
+        JobView(id="j5", leader="silent", kind="render"),
     ]
     found = [(each.id, each.state, each.software) for each in list_dependent_jobs(reports, peers, views)]
     assert found == [("j1", "paused", {"lottery": "1.0"}), ("j3", "running", {"lottery": "0.9"})]

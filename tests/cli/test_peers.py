@@ -345,7 +345,6 @@ def test_peer_details_show_differences():
             "meshwit.plugins.files:Files": "0.1.0",
             "meshwit.plugins.grid:Grid": "0.1.0",
             "anna.primes:Primes": "2.0",
-            "meshwit.plugins.text:Text": "0.0.9",
         },
         capabilities={"memory": 8 * 2**30, "gpu": False},
         scores={"single": 100.0, "gpu": 0.0},
@@ -356,7 +355,6 @@ def test_peer_details_show_differences():
     assert lines[lines.index("controllers:") + 1 :] == [
         "  built in  Files, Grid",
         "  Primes    2.0",
-        "  Text      0.0.9",
     ]
     assert "  memory  8.0 GiB" in lines
     assert "  gpu     no" in lines

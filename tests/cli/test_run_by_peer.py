@@ -160,15 +160,6 @@ def test_complex_values_are_decoded(jobs, options, tmp_path, capsys):
     assert (tmp_path / "out" / "data.png").read_bytes() == b"bytes"
 
 
-def test_older_peer_gives_no_outline(jobs, options, tmp_path, capsys):
-    (tmp_path / "job.wit").write_text("Job:Main() { Int:n = 42; }")
-    with ServedJobs(tmp_path / "home", jobs):
-        assert run_script(options._replace(arguments=())) is ExitCode.COMPLETED
-        assert "returned = 42\n" in capsys.readouterr().out
-        (tmp_path / "job.wit").write_text("Job:Main() { Int:n = m; }")
-        assert run_script(options._replace(arguments=())) is ExitCode.SCRIPT_ERRORS
-
-
 def test_peer_refusal_fails_command(jobs, options, tmp_path):
     def refuse(reason: Exception):
         def on_submit(job: FakeJob) -> None:

@@ -98,6 +98,6 @@ def test_trying_to_copy_an_imported_object_does_not_run_its_finalizer(tmp_path):
     assert not (tmp_path / "released").exists()
 
 
-def test_an_exit_is_a_task_error_for_callers_of_every_release():
+def test_an_exit_is_a_task_error_for_the_caller():
     error, _ = pickle.loads(pickled_reason(SystemExit(0))[0])
     assert type(error) is meshwit.TaskError and error.__cause__.code == 0

@@ -49,7 +49,7 @@ def approve(
             raise CommandError("no device is waiting to join", "on that device: meshwit up")
         one = pick_waiting(name, waiting)
         mine = mine or (not (as_json or role or one.elsewhere) and is_mine(sanitize_name(one.name)))
-        role = role or (None if mine or as_json else default_role(found.client))
+        role = role or (None if mine or as_json else default_role())
         answer = found.client.approve(one.id or one.name, mine=mine, role=role)
         if as_json:
             print(json.dumps({"approved": one.name, "id": one.id, "text": answer}))

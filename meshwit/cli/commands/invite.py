@@ -11,7 +11,6 @@ from meshwit.cli.commands.mine import is_mine
 from meshwit.cli.local_peer import AsJson, Home, On, report_errors
 from meshwit.cli.option_values import read_duration
 from meshwit.cli.output.terminal import colorize, format_duration, is_terminal
-from meshwit.client.connection.control_client import ControlClient, OtherVersionError
 from meshwit.client.device.local_peer import connect_to_peer
 from meshwit.client.device.peer_names import sanitize_name
 from meshwit.client.errors import CommandError
@@ -51,30 +50,14 @@ def invite(
             raise CommandError(f"--expires must be at least {VALID_S_MIN}s")
         client = connect_to_peer(home, on).client
         mine = mine or (not (token or as_json or role) and is_mine("the new device"))
-        role = role or (None if mine or as_json else default_role(client))
+        role = role or (None if mine or as_json else default_role())
         made = client.invite("token" if token else "code", valid_s / 3600, mine=mine, role=role)
-        devices = [each for person in client.people() for each in person.devices] if token and role else []
-        if older := ", ".join(sanitize_name(each.name) for each in devices if not each.enforces):
-            print(
-                f"warning: an older release ignores the role if it redeems the token: update {older}", file=sys.stderr
-            )
     if as_json:
         print(msgspec.json.encode(made).decode())
     elif token:
         _show_token(made, mine=mine)
     else:
         _show_code(made, mine=mine)
-
-
-def default_role(client: ControlClient) -> RoleName | None:
-    """`member` at a terminal. Scripts, and a peer that was started before there were roles, name none."""
-    if not all(map(is_terminal, (sys.stdin, sys.stdout, sys.stderr))):
-        return None
-    try:
-        client.people()
-    except OtherVersionError:
-        return None
-    return "member"
 
 
 def _destination(made: InviteView) -> str:
@@ -99,6 +82,11 @@ def frame_code(code: str) -> list[str]:
     spaced = " ".join(code)
     edge = f"+{'-' * (len(spaced) + 6)}+"
     return [edge, f"|   {spaced}   |", edge]
+
+
+def default_role() -> RoleName | None:
+    """`member` at a terminal. Scripts name none."""
+    return "member" if all(map(is_terminal, (sys.stdin, sys.stdout, sys.stderr))) else None
 
 
 def _show_token(made: InviteView, *, mine: bool) -> None:

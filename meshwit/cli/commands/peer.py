@@ -84,12 +84,11 @@ def _format_section(title: str, facts: Mapping[str, str]) -> Iterator[str]:
 
 
 def _format_controllers(one: PeerView) -> dict[str, str]:
-    """Controllers by class. Built-in ones share one line if their version is the peer's job protocol."""
-    protocol = one.controllers.get("meshwit.plugins.files:Files")  # every peer has this controller
+    """Controllers by class. Built-in ones share one line."""
     others, own = {}, []
     for key, version in sorted(one.controllers.items()):
         module, _, name = key.rpartition(":")
-        if module.startswith("meshwit.plugins.") and version == protocol:
+        if module.startswith("meshwit.plugins."):
             own.append(name)
         else:
             others[name] = version

@@ -35,10 +35,6 @@ def people(context: click.Context, as_json: AsJson = False, on: On = "", home: H
         print(msgspec.json.encode({"people": found}).decode())
         return
     print("\n".join(format_table(("name", "id", "role", "weight", "slots", "devices"), [_cells(one) for one in found])))
-    if older := [
-        sanitize_name(each.name) for one in found for each in one.devices if each.online and not each.enforces
-    ]:
-        print(f"an older release does not enforce roles or shares: update {', '.join(older)}", file=sys.stderr)
 
 
 def _cells(person: PersonView) -> tuple[str, ...]:
@@ -80,7 +76,7 @@ def remove(name: PersonName, yes: Yes = False, as_json: AsJson = False, on: On =
     """Remove a person with all their devices or links, and cancel their jobs."""
     with report_errors(as_json):
         client = connect_to_peer(home, on).client
-        with contextlib.suppress(PeerError):  # the removal reports an unknown name, and an older peer lacks the route
+        with contextlib.suppress(PeerError):  # the removal reports an unknown name
             for job in () if yes else client.call("people/jobs", list[JobView], {"name": name}):
                 print(
                     f"this cancels {sanitize_name(job.label)} ({sanitize_name(job.id)}), "

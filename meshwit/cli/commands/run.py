@@ -181,7 +181,7 @@ def run(
         keep_s=read_duration(keep, "--keep"),
         standbys=standbys,
         on_end=queue.on_end,
-        queue=msgspec.structs.replace(queue, timeout=""),  # peers of every release know `time_limit_s`
+        queue=msgspec.structs.replace(queue, timeout=""),  # it is in `time_limit_s`
         typed=frozenset(
             parameter.opts[0][2:].replace("-", "_")
             for parameter in context.command.params

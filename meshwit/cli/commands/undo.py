@@ -60,7 +60,7 @@ def undo(
 
 
 def _repair_headers() -> None:
-    """A power cut could empty the header of a journal of 0.1.2. Its name still shows whether it is for this folder."""
+    """A power cut may have emptied the header of a journal. Its name still shows whether it is for this folder."""
     for journal, _ in journals.list_jobs():
         if not journal.has_header and journal.path.suffix == f".{folder_key(Path.cwd())}":
             FolderJournal.create(Path.cwd(), journal.header.job, "", journal.path)

@@ -11,7 +11,6 @@ from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.local_peer import AsJson, Home, On, report_errors
 from meshwit.cli.output.columns import format_table
 from meshwit.cli.peer_selection import peer_for_jobs
-from meshwit.client.connection.control_client import OtherVersionError
 from meshwit.client.errors import CommandError
 from meshwit.files.csv_formula_guard import escape_formula
 from meshwit.model.lending import CreditBalance
@@ -46,10 +45,7 @@ def usage(
         asked = UsageQuery(cast("tuple[UsageField, ...]", fields), _day(since, "--since"), _day(until, "--until"))
         with peer_for_jobs(home, on) as client:
             rows = client.usage(asked)
-            try:
-                balances = client.call("credit", list[CreditBalance])
-            except OtherVersionError:
-                balances = []
+            balances = client.call("credit", list[CreditBalance])
     labels = dict.fromkeys(name for each in fields for name in ((each, "title", "person") if each == "job" else [each]))
     if as_json:
         print(msgspec.json.encode({"usage": rows, "balances": balances}).decode())

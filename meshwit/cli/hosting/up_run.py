@@ -18,7 +18,6 @@ from meshwit.lazy import lazy_module
 from meshwit.peer.control.api import MeshEvent, PeerError
 from meshwit.peer.control.peer_options import JoinPrompt, MakePeer, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import home_folder, own_folder
-from meshwit.peer.delivery.legacy_renders import resume_in_background
 from meshwit.system import SYSTEM
 from meshwit.updates.staging import DUE_VARIABLE
 
@@ -79,7 +78,6 @@ async def _run(
             logs.append(JsonLog(folder))
             logs[0].begin()
             showing.append(asyncio.create_task(_follow(running, logs[0].event)))
-        resume_in_background(home_folder(options.home))
         gc.freeze()  # otherwise every full collection visits all loaded modules
         screen.begin(running.mesh(), running.peers())
         showing.append(asyncio.create_task(_show(running, screen)))

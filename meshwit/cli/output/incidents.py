@@ -45,7 +45,7 @@ class Incidents(JobIncidents):
         if self._names_earlier_runs and isinstance(event, events.JobWaiting):
             self.say(format_waiting(event.reason, event.starts_at))
         if isinstance(event, events.ProtectionChanged):
-            self.is_protected = event.outlasts_submitter
+            self.is_protected = event.is_protected
             if self._names_earlier_runs:
                 self.say(one_line(event.text, 400))
         self.has_moved |= event.epoch > 1

@@ -21,7 +21,6 @@ from meshwit.client.connection.peer_files import keep_if_same_files
 from meshwit.client.each.run_streams import Placement, RunStreams
 from meshwit.client.launching.invocation import LaunchedInvocation, LauncherThreads
 from meshwit.client.launching.server_start import accept_launchers
-from meshwit.peer.control.api import PeerError
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.workspace.paths import display_path
 
@@ -74,10 +73,9 @@ class BuildServer:
 
 def _start_build(name: str) -> ViewBuild | PreprocessedBuild:
     peer, requires = keep_if_same_files(first_peer(), lambda _: None), os.environ.get("MESHWIT_CC_REQUIRES", "mine")
-    with contextlib.suppress(PeerError):  # the peer may be older
-        streams = RunStreams(peer, name, Placement(requires, is_attached=True), lambda _: None)
-        if streams.has_viewing_peers and not streams.copying:
-            return ViewBuild(streams, CommandOptions())
+    streams = RunStreams(peer, name, Placement(requires, is_attached=True), lambda _: None)
+    if streams.has_viewing_peers and not streams.copying:
+        return ViewBuild(streams, CommandOptions())
     return PreprocessedBuild(RunStreams(peer, name, Placement(requires, duplicates=True), lambda _: None))
 
 

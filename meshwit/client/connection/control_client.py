@@ -110,17 +110,11 @@ class ControlClient:
         self, kind: InviteKind = "code", hours: float = 24.0, *, mine: bool = False, role: RoleName | None = None
     ) -> InviteView:
         """Create an invitation; `mine` if it is for the same owner's devices."""
-        return self._post("invite", {"kind": kind, "hours": hours, "mine": mine, **self._role(role)}, InviteView)
+        return self._post("invite", {"kind": kind, "hours": hours, "mine": mine, "role": role}, InviteView)
 
     def approve(self, name: str, *, mine: bool = False, role: RoleName | None = None) -> str:
         """Admit a waiting device; `mine` if it has the same owner."""
-        return self._post("approve", {"name": name, "mine": mine, **self._role(role)}, str, LONG_TIMEOUT_S)
-
-    def _role(self, role: RoleName | None) -> dict[str, str]:
-        if role is None:
-            return {}
-        self.people()  # raises for an older peer, which would ignore the role
-        return {"role": role}
+        return self._post("approve", {"name": name, "mine": mine, "role": role}, str, LONG_TIMEOUT_S)
 
     def people(self) -> list[PersonView]:
         """The people of the mesh."""
@@ -206,7 +200,7 @@ class ControlClient:
         body = {"again": again, "items": None if items is None else list(items)}
 
         def resume() -> str:
-            with contextlib.suppress(PeerError):  # a peer of an earlier version
+            with contextlib.suppress(PeerError):  # the next request reports what prevents a resume
                 asked = msgspec.structs.asdict(current_environment().within(_ENVIRONMENT_BYTES_MAX))
                 self._post(f"jobs/{quote(job, safe='')}/surroundings", asked, object)
             return self._post(f"jobs/{quote(job, safe='')}/resume", body, str, LONG_TIMEOUT_S)
@@ -383,7 +377,7 @@ class ControlClient:
         if response.status == 401:
             raise NoAnswerError(message, hint)
         if response.status == 404:
-            raise OtherVersionError(message, "the peer runs a different version: restart it")
+            raise OtherVersionError(message, "meshwit was updated since the peer started: restart the peer")
         raise PeerError(message, hint)
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from meshwit.client.connection.control_client import ControlClient, NoAnswerError, OtherVersionError
+from meshwit.client.connection.control_client import ControlClient, NoAnswerError
 from meshwit.client.connection.peer_files import require_same_files
 from meshwit.client.connection.web_socket import OPEN_TIMEOUT_S, ClosedError, NotOpenedError, WebSocket
 from meshwit.codec import Codec
@@ -183,8 +183,7 @@ class RemoteJob:
         except PeerError as reason:
             self._lost = reason
         except Exception as bug:  # an unknown type of value, or a bug on either side
-            hint = "the peer may run a different version: restart it"
-            self._lost = PeerLostError(f"a message of the peer about the job cannot be read: {bug}", hint)
+            self._lost = PeerLostError(f"a message of the peer about the job cannot be read: {bug}")
         finally:
             self._done.set()
             self._connection.close()
@@ -247,18 +246,12 @@ def start_job(
         on_not_done: see `RemoteJob`.
 
     Raises:
-        OtherVersionError: the peer does not lead jobs; nothing was started.
         NoAnswerError: the peer does not answer; nothing was started.
         ScriptError: the peer finds errors in the script, since it has other controllers.
         PeerError: the peer refuses.
         PeerLostError: the peer is gone before it answers.
     """
     require_same_files(client.runtime)
-    if submission.queue.is_scheduled:
-        try:
-            client.people()
-        except OtherVersionError as error:  # it would ignore the time, and start the job now
-            raise PeerError("the peer of this device cannot start a job later", error.hint) from None
     return _open_job(client, submission, codec, on_event, on_not_done)
 
 
@@ -336,7 +329,7 @@ def open_request[R: (Accepted, Planned)](
 
 
 def open_connection(client: ControlClient) -> WebSocket:
-    """Open a connection to a peer. Raises NoAnswerError, OtherVersionError and PeerError."""
+    """Open a connection to a peer. Raises NoAnswerError and PeerError."""
     try:
         return WebSocket(client.runtime.port, "/v1/jobs/run", client.runtime.token)
     except NotOpenedError as refusal:
@@ -354,8 +347,6 @@ def _connection_error(refusal: NotOpenedError) -> PeerError:
         message, hint = str(error["message"]), str(error["hint"])
     except ValueError, LookupError, TypeError:
         return NoAnswerError(f"the program on that port is not a peer of this user: it answers {status}")
-    if status == 404:
-        return OtherVersionError("the peer of this device leads no jobs for others", "restart it: it is older")
     return NoAnswerError(message, hint) if status == 401 else PeerError(message, hint)
 
 
@@ -406,7 +397,7 @@ def refusal_error(reply: ToClient, asked: Submit | Attach | Plan | None = None) 
         case JobRefused(message=message, hint=hint):
             kind = InstallingError if reply.is_installing else OutdatedPeerError if reply.is_outdated else PeerError
             return kind(message, hint)
-    return PeerLostError(f"the peer answers {type(reply).__name__}", "it may run a different version: restart it")
+    return PeerLostError(f"the peer answers {type(reply).__name__}")
 
 
 def lost_connection_error(closed: ClosedError) -> PeerLostError:

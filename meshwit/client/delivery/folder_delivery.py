@@ -55,7 +55,7 @@ def list_notes(job: RecordedJob) -> list[str]:
     """What the delivery to this device reports about files."""
     if not job.is_home:
         return []
-    # The deliveries of 0.1.3 have left their notes only in the change log.
+    # A stored delivery may have its notes only in the change log.
     return list(read_notes(job.state_folder)) or _list_conflicts(job)
 
 

@@ -17,7 +17,6 @@ from meshwit.model.display_text import sanitize
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.control.views import UNFINISHED, JobView
 from meshwit.peer.delivery.messages import DeliveryView
-from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
 from meshwit.programs.run_preparation import CallerFolder
 from meshwit.system import SYSTEM
 from meshwit.system.home import find_homes
@@ -37,8 +36,7 @@ FIRST_RUN_S: Final = 10.0
 
 def has_own_standby(peer: ControlClient) -> bool:
     """Whether another device of this owner is online, and could take a folder."""
-    others = (member for member in peer.peers() if member.own and not member.me and member.state == "alive")
-    return any(ANSWERS_CALLS in member.capabilities for member in others)
+    return any(member.own and not member.me and member.state == "alive" for member in peer.peers())
 
 
 def describe_folder(folder: Path, named: Iterable[str]) -> FolderManifest:

@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import sys
 from collections.abc import Collection
 from functools import partial
 from typing import Any
@@ -18,7 +17,6 @@ from meshwit.environments.sent_packages import pack_metadata, pin_portable
 from meshwit.files.blob_store import BlobStore
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.peer.delivery.stored_callers import PackageSurvey
-from meshwit.peer.protocol.peer_calls import TAKES_PACKAGES
 
 
 class WheelSending:
@@ -65,9 +63,7 @@ class WheelSending:
         return msgspec.structs.replace(terms, **changed), metadata.hash
 
     def _ask_for_room(self, pins: list[PackagePin], view_arch: str) -> int:
-        """A peer that was started before meshwit was updated cannot tell."""
-        can_tell = TAKES_PACKAGES in self._peer.mesh().me.capabilities
-        return self._peer.call("package-room", int, self._make_survey(pins, view_arch)) if can_tell else sys.maxsize
+        return self._peer.call("package-room", int, self._make_survey(pins, view_arch))
 
     def _list_lacking(self, pins: list[PackagePin], view_arch: str) -> list[PackagePin]:
         lacking = self._peer.call("lacking-packages", list[str], self._make_survey(pins, view_arch)) if pins else []

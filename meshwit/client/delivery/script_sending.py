@@ -9,7 +9,7 @@ import msgspec
 
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.delivery.folder_sending import add_folder, await_folder, has_own_standby
-from meshwit.client.delivery.sending_ahead import KEEP_ON, await_standby, can_deliver
+from meshwit.client.delivery.sending_ahead import KEEP_ON, await_standby
 from meshwit.client.jobs.compiling import installed_registry
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.lang import compiled_script as ir
@@ -32,7 +32,7 @@ class ScriptSending:
     def complete(self, peer: ControlClient, submit: Submit, arguments: Sequence[Any]) -> Submit:
         """Add the terms, if the job has files."""
         inputs = ScriptInputs(self._script, self._job, arguments, ScriptDetails(self._out, submit.only or []))
-        if not (inputs.uses_folder or inputs.details.out) or not can_deliver(peer):
+        if not (inputs.uses_folder or inputs.details.out):
             return submit
         if inputs.uses_folder:
             self._obstacle = inputs.find_obstacle(installed_registry().owners, len(submit.roots), submit.standbys)

@@ -13,7 +13,6 @@ from meshwit.model.display_text import sanitize
 from meshwit.peer.control.views import UNFINISHED
 from meshwit.peer.delivery.messages import SendingView
 from meshwit.peer.delivery.readiness import describe_protection
-from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
 
 POLL_S: Final = 0.2
 REPORT_EVERY_S: Final = 3.0
@@ -23,11 +22,6 @@ SOFTWARE_S: Final = 300.0
 """The command returns if its software takes longer. Sending continues in the background."""
 REASONS_SHOWN: Final = 3
 KEEP_ON: Final = "keep this device on until the job ends"
-
-
-def can_deliver(peer: ControlClient) -> bool:
-    """False for a peer that was started before meshwit was updated. It would ignore a job's `DeliveryTerms`."""
-    return ANSWERS_CALLS in peer.mesh().me.capabilities
 
 
 def store_details(details: object) -> tuple[str, int]:

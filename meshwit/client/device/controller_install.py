@@ -117,8 +117,7 @@ def _install_remotely(wheel: Path, devices: list[PeerView]) -> list[str]:
             quote = "'" if '"' in device.name else '"'
             there = executor.options(requires=f"peer == {quote}{device.name}{quote}")
             offered = _dependencies(wheel, there) if BUILDS_ENVIRONMENTS in device.capabilities else {}
-            more = [offered] if offered else []  # older peers lack this parameter
-            asked.append((device.name, there.submit(install_wheel, wheel.name, wheel.read_bytes(), *more)))
+            asked.append((device.name, there.submit(install_wheel, wheel.name, wheel.read_bytes(), offered)))
         for name, future in asked:
             try:
                 future.result(INSTALLED_WITHIN_S)

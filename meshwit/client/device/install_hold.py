@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from meshwit.client import console
-from meshwit.client.connection.control_client import ControlClient, OtherVersionError
+from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.device.blocking_jobs import describe_blocking, list_dependent_jobs, plan_installation
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.peer.control.api import PeerError, PeerView
@@ -22,12 +22,9 @@ _RENEW_EVERY_S: Final = HOLD_S / 6
 
 
 def survey(client: ControlClient, packages: Iterable[str], hold: bool | None = None) -> dict[str, PackageReport]:
-    """The reports of the peers, by id; none if this device's peer is of an earlier release. Raises PeerError."""
+    """The reports of the peers, by id. Raises PeerError."""
     body = msgspec.to_builtins(PackageQuery(list(packages), hold))
-    try:
-        return client.retry_on_restart(lambda: client.call(ROUTE, dict[str, PackageReport], body))
-    except OtherVersionError:
-        return {}
+    return client.retry_on_restart(lambda: client.call(ROUTE, dict[str, PackageReport], body))
 
 
 @contextlib.contextmanager

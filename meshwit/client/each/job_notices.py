@@ -43,9 +43,6 @@ class JobNotices:
         """Say what other devices will not see."""
         if not (self._has_others and self._streams.may_be_copied):
             return
-        if outdated := self._streams.outdated:
-            message = "cannot notice when a run uses a parent folder or lacks a program"
-            self._streams.warn(f"the older meshwit of {', '.join(outdated)} {message}: run `meshwit update`")
         others = "devices that use copies" if self._streams.folder.view else "other devices"
         with contextlib.suppress(OSError):  # each run reports it
             names, unlisted = self._streams.folder.list_withheld()

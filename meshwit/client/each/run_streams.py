@@ -27,7 +27,6 @@ from meshwit.codec import Codec
 from meshwit.events import Borrowed, PeersLeftOut, Printed, StreamEvent
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.files.live_output import OutputChunk
-from meshwit.files.program_control import ATTACHED_PROGRAMS
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import group_reasons
 from meshwit.model.job_options import JobOptions
@@ -55,7 +54,6 @@ from meshwit.requirements.resources import Resources
 from meshwit.workspace.file_view.availability import (
     FILE_VIEW,
     OBSTACLE,
-    OUTSIDE_PATHS,
     CallerView,
     require_live_paths,
     require_local_paths,
@@ -79,7 +77,6 @@ else:
     remote_streams = lazy_module("meshwit.client.executor.remote_streams")
 
 ACTIVITY: Final = "Program.Execute"
-_UNVALIDATING: Final = "0.1.1"
 SURVEY_S: Final = 3.0
 """A device that joins during a job, and needs copies, gets runs after this time."""
 LEFTOVERS_S: Final = 15.0
@@ -131,7 +128,6 @@ class RunStreams:
 
     Attributes:
         folder: prepares the runs, for the devices that may get them.
-        outdated: the devices of the release whose copies reveal little about a run.
         has_home: False if this device is known not to meet the job's requirements.
         home_obstacle: why this device cannot mount a view, if its peer knows.
         has_viewing_peers: another device of the owner can run attached programs in a view.
@@ -170,9 +166,6 @@ class RunStreams:
         self._alive = [member.name for member in members if member.state == "alive"]
         self._home_slots = next((member.slots for member in members if member.me), 0)
         self._mesh_slots = sum(member.slots for member in members if member.state == "alive")
-        self.outdated = [
-            member.name for member in members if member.state == "alive" and member.version == _UNVALIDATING
-        ]
         self.is_alone = len(self._alive) <= 1
         is_private = not self.borrows and all(member.own or member.me or member.state == "left" for member in members)
         is_private |= placement.is_attached
@@ -185,15 +178,12 @@ class RunStreams:
         home = {HOME_VARIABLE: f"{self.folder.secret}:{os.fsencode(self.folder.folder).hex()}"}
         self._calling = CallerContext(uuid.uuid4().hex, environment=current_environment().variables | home, name=name)
         offered = next((member.capabilities for member in members if member.me), {})
-        if peer and placement.is_attached and ATTACHED_PROGRAMS not in offered:
-            raise PeerError("the peer was started before meshwit was updated", "restart it: meshwit down; meshwit up")
-        self.folder.copies_outside = peer is None or OUTSIDE_PATHS in offered
         self.has_home = peer is None or self._may_run_here(offered)
         self.folder.is_unrestricted = self.has_home and placement.requires.strip() in ("", "mine")
         self.folder.view = None if is_in_task() else choose_terms(placement.requires, members, placement.program)
         if placement.has_live_paths and not (self.folder.view or self.has_home):
             raise ValueError("this job has no file view, so it can have live files only if it runs on this device")
-        self._for_live = require_live_paths(self.folder.view, offered) if peer and placement.has_live_paths else ""
+        self._for_live = require_live_paths(self.folder.view) if peer and placement.has_live_paths else ""
         self.home_obstacle = str(offered.get(OBSTACLE, ""))
         self._has_clusters = slot_sharing.has_clusters(peer)
         self._survey(members)
@@ -202,8 +192,7 @@ class RunStreams:
         view = self.folder.view
         self.copying = list_copying(self._placement.requires, members, view.arch) if view else {}
         self.has_viewing_peers = view is not None and any(
-            ATTACHED_PROGRAMS in member.capabilities and not explain_copying(member.capabilities, view.arch)
-            for member in _select_own_others(members)
+            not explain_copying(member.capabilities, view.arch) for member in _select_own_others(members)
         )
         self.systems = {member.name: str(member.capabilities.get("os", "")) for member in members}
         self.folder.system.offered = self._list_offered(members)
@@ -430,12 +419,10 @@ class RunStreams:
             installed = other_way and f"{other_way} or ({require_view(terms.arch)})"
             view = CallerView(terms, os.fsencode(self.folder.folder), has_copies=has_copies)
             calling = msgspec.structs.replace(calling, view=view)
-        attached = ATTACHED_PROGRAMS if placement.is_attached else ""
         parts = (
             requires,
             devices,
             installed,
-            attached,
             require_local_paths(local_paths),
             self._for_live if placement.has_live_paths else "",
             "mine" if self._is_private else "",

@@ -13,7 +13,7 @@ import msgspec
 from meshwit.client.connection import job_client
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.delivery.folder_sending import add_folder, describe_folder
-from meshwit.client.delivery.sending_ahead import can_deliver, store_details
+from meshwit.client.delivery.sending_ahead import store_details
 from meshwit.client.each.printing import print_message
 from meshwit.client.each.run_recorder import RecordFiles
 from meshwit.client.each.runner import RunInput
@@ -68,8 +68,6 @@ def find_obstacle(peer: ControlClient | None, options: CommandOptions, queue: Jo
     """Why only a process on this device can lead a job with these options; empty if any device can."""
     if peer is None or peer.runtime.pid == os.getpid():
         return "no peer is running"
-    if not can_deliver(peer):
-        return "the peer was started before meshwit was updated"
     needs = {
         "--in-place": options.in_place,
         "--live": options.live,

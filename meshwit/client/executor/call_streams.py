@@ -26,7 +26,7 @@ from meshwit.client.executor.call_durations import GROUPS_PER_SLOT, CallDuration
 from meshwit.client.executor.call_groups import CallGroup
 from meshwit.client.executor.calls_by_name import RepeatedCalls, SharedFunctions
 from meshwit.client.executor.direct_calls import DirectCalls
-from meshwit.client.executor.pool_sizes import oversubscribe, restrict_to_home, warn_of_old_devices
+from meshwit.client.executor.pool_sizes import oversubscribe, restrict_to_home
 from meshwit.client.executor.task_limit import TaskLimit
 from meshwit.client.local_fallback_notice import is_in_task, warn_unusable_members, warn_working_alone
 from meshwit.client.streams import Stream
@@ -89,8 +89,6 @@ NO_FUNCTION: Final = (
 SAME_PYTHON: Final = f"python == {sys.version_info.major}.{sys.version_info.minor}"
 FIELD_BYTES_MAX: Final = 4 * 1024 * 1024
 """Larger settings and initializers are sent as blobs: peer messages are limited to 16 MiB."""
-_OLD_VERSIONS: Final = frozenset({"0.1.0", "0.1.1", "0.1.2", "0.1.3"})
-"""These take no large function with a group, and let no calls share a slot."""
 _view_offer = lazy_module("meshwit.client.file_view_offer")
 _shared_functions, _shared_durations = LargeFunctions(expects_repeats=False), CallDurations()
 """For the executors of `meshwit.map`, each of which makes only one map."""
@@ -228,7 +226,7 @@ class CallStreams:
         self._large_functions = LargeFunctions(expects_repeats=True)
         self._codec = installed().codec(self._blobs.wire_type())
         self._durations = CallDurations()
-        self._has_other_members = self._has_old_members = False
+        self._has_other_members = False
         self._own_slots = 0
         self._shared = SharedFunctions()
         self._broken = ""
@@ -284,11 +282,10 @@ class CallStreams:
         found = [self._pack(function, packed, call, always_code=form is BY_VALUE) for call in calls]
         pickles = itertools.chain([packed.code], (each[0] for each in found if isinstance(each, tuple)))
         stream = self._stream(form, self._restrict(series.needs, pickles), series.snapshot)
-        if stream.takes_blobs:
-            self._arrays.share([each[1] for each in found if isinstance(each, tuple)])
-            for at, item in enumerate(found):
-                if isinstance(item, tuple) and len(item[1]) > 1:
-                    found[at] = *self._bundles.bundle(item[0], item[1]), *item[2:]
+        self._arrays.share([each[1] for each in found if isinstance(each, tuple)])
+        for at, item in enumerate(found):
+            if isinstance(item, tuple) and len(item[1]) > 1:
+                found[at] = *self._bundles.bundle(item[0], item[1]), *item[2:]
         for buffers in (each[1] for each in found if series.copies and isinstance(each, tuple)):
             buffers[:] = [each if isinstance(each, Blob) else memoryview(bytes(each)) for each in buffers]
         shortcut = stream.shortcut if route is CallRoute.DIRECT and isinstance(found[0], tuple) else None
@@ -332,14 +329,13 @@ class CallStreams:
         packed = series.packed
         if packed is None:  # its earlier calls were not pickled
             return None
-        is_large = isinstance(packed.code, Blob) and self._has_old_members
-        route = choose_route(CallPattern.SHORT_MAP, self._pool, series.needs.retries, has_large_code=is_large)
+        route = choose_route(CallPattern.SHORT_MAP, self._pool, series.needs.retries)
         if route is not CallRoute.GROUPED:
             return None
         try:
             form = self._form_for(packed)
             stream = self._stream(form, series.needs, series.snapshot)
-            if not stream.takes_blobs or stream.has_own_files:  # a group would hide those from the forecast
+            if stream.has_own_files:  # a group would hide those from the forecast
                 return None
             return CallGroup(
                 stream,
@@ -373,9 +369,8 @@ class CallStreams:
         stream = self._stream(PICKLED if b"cloudpickle" not in call else CODE_PICKLED, self._restrict(needs, [call]))
         call, buffers = with_short_head(call, buffers)
         sent: list[Any] = [*buffers]
-        if stream.takes_blobs:
-            self._arrays.share([sent])
-            call, sent = self._bundles.bundle(call, sent)
+        self._arrays.share([sent])
+        call, sent = self._bundles.bundle(call, sent)
         return stream.submit_many(
             [(call, [*map(wrap_buffer, sent)])], labels=() if self.here else [ItemLabel(0, 0, "")]
         )[0]
@@ -553,8 +548,6 @@ class CallStreams:
             stream.close()
             needs, stream = shared, self._open_stream(form, shared, snapshot)
             stream.window_min = size
-            if self._has_old_members:
-                warn_of_old_devices(size)
         return needs, stream
 
     def _open_for_repeats(self, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
@@ -592,29 +585,24 @@ class CallStreams:
             )
             self._has_other_members = len(members) > 1
             self._own_slots = sum(each.slots for each in members if each.state == "alive" and (each.own or each.me))
-            self._has_old_members = any(member.version in _OLD_VERSIONS for member in members)
             if view is not None and self._has_other_members:
                 calling = msgspec.structs.replace(calling, loaded_files=pack_loaded_files())
         if self._peer is None:
             return session.open_stream(form.activity, form.arguments, needs, calling)
-        taken = needs.resources  # as a requirement too, so that an older peer fails instead of ignoring them
         for_live = ""
         if calling and self.live_paths and not form.is_internal:
             calling = msgspec.structs.replace(calling, live_paths=self.live_paths)
-            offered = next(member.capabilities for member in self._peer.peers() if member.me)
-            for_live = require_live_paths(calling.view.terms if calling.view else None, offered)
+            for_live = require_live_paths(calling.view.terms if calling.view else None)
             if calling.view is None and not self.is_used:
                 _log.warning("these calls have live files but no file view, so they run only on this device")
-        parts = needs.requires, form.needs, taken.requirement, require_local_paths(self.local_paths), for_live
+        parts = needs.requires, form.needs, require_local_paths(self.local_paths), for_live
         requires = " and ".join(f"({part})" for part in parts if part)
         asked = OpenStream(
             activity=form.activity,
             arguments=form.arguments,
             requires=requires,
             retries=needs.retries,
-            cores=taken.cores,
-            memory_bytes=taken.memory_bytes,
-            resources=taken,
+            resources=needs.resources,
             calling=calling and store_large_fields(calling, self._blobs),
             queue=self.queue,
             part_of="" if form.is_internal else self.part_of,

@@ -19,7 +19,6 @@ from meshwit.peer.delivery.stored_callers import StoredCaller
 from meshwit.pycall.call_inputs import CallTrace, InputChains
 from meshwit.pycall.pickling.call_pickles import loaded
 from meshwit.pycall.pickling.fingerprints import adopt_sent_classes
-from meshwit.workspace.file_view.availability import MAP_FILES
 
 
 class MapDetails(StoredCaller, frozen=True):
@@ -95,10 +94,7 @@ class MapResults:
 
     def confirm(self) -> None:
         """Let the values expire, if the map has ended. Its files stay until they are delivered."""
-        if self.job.terms.manifest is None:
-            self.job.confirm()
-        elif MAP_FILES in self.job.peer.mesh().me.capabilities:  # an older peer would give up the files too
-            self.job.confirm(is_for_values=True)
+        self.job.confirm(is_for_values=self.job.terms.manifest is not None)
 
     def await_files(self) -> None:
         """On the submitter's device, wait until the folder has the files of a map that has ended."""

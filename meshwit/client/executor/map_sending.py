@@ -31,7 +31,6 @@ from meshwit.pycall.interpreters.command_lines import PythonScript
 from meshwit.workspace.ahead.manifest import FolderManifest, load_manifest
 from meshwit.workspace.ahead.outside_inputs import matches_outside_input
 from meshwit.workspace.entries import EntryKind, StoredContent
-from meshwit.workspace.file_view.availability import MAP_FILES
 from meshwit.workspace.folder_listing import Audience, FolderListing
 
 FIRST_CALL_S: Final = 20.0
@@ -72,7 +71,7 @@ def add_map_folder(
         inputs: the files and folders to send in any case.
         mentioned: all paths that the map names.
     """
-    if not (options.is_unattended and has_own_standby(peer) and MAP_FILES in peer.mesh().me.capabilities):
+    if not (options.is_unattended and has_own_standby(peer)):
         return terms, None
     eligible = list_eligible(options.requires, peer.peers())
     if not any(member.own and not member.me for member in eligible):

@@ -42,7 +42,6 @@ from meshwit.model.item_labels import describe_call
 from meshwit.model.job_options import JobOptions
 from meshwit.named_paths.python_values import find_function_paths, find_paths, is_input, list_spellings
 from meshwit.peer.delivery.stored_callers import ReusedResults
-from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
 from meshwit.peer.protocol.stream_needs import parse_needs
 from meshwit.pycall.assignments.capture import ASSIGNMENTS
 from meshwit.pycall.call_inputs import InputChains
@@ -57,7 +56,7 @@ from meshwit.pycall.pickling.fingerprints import describe_sent_classes, fingerpr
 from meshwit.pycall.pickling.package_versions import loaded_packages
 from meshwit.pycall.pickling.used_names import imported_packages, names_in
 from meshwit.pycall.pickling_errors import annotate_pickling_error
-from meshwit.workspace.file_view.availability import MAP_FILES, require_live_paths
+from meshwit.workspace.file_view.availability import require_live_paths
 from meshwit.workspace.path_stamps import hash_content, stamp_code
 
 CALLS_MAX: Final = 1_000_000
@@ -70,8 +69,7 @@ _SHORT_BYTES: Final = 200
 _ARGUMENTS: Final = re.compile(rb"argv|parse_\w*args")
 _JOB: Final = "Calls"
 _SCRIPT: Final = f"""Job:{_JOB}(Array:calls) {{
-    ProcessingOptions:options = ProcessingOptions(
-        OnError: "Skip", Requires: "(home or {ANSWERS_CALLS}) and ({SAME_PYTHON} or {BUILDS_ENVIRONMENTS})");
+    ProcessingOptions:options = ProcessingOptions(OnError: "Skip", Requires: "{SAME_PYTHON} or {BUILDS_ENVIRONMENTS}");
     Grid.ForEach(call in calls, options) => Python.CallStored(call);
 }}
 """
@@ -180,7 +178,6 @@ class MapSubmission:
             temporary_identity=locate(tempfile.gettempdir()).identity,
             source_packages=source_packages(),
             traces_inputs=True,
-            compares_code=True,
             live_paths=self.settings.live_paths,
             main_file=os.fsencode(main_file and os.path.realpath(main_file)),
         )
@@ -214,7 +211,6 @@ class MapSubmission:
         me = peer.mesh().me
         uses_gpu = bool((needs := parse_needs(options)) and needs.resources.gpu_count)
         view = offer_python(options.requires, peer.peers(), self._python, uses_gpu=uses_gpu)
-        view = view if MAP_FILES in me.capabilities else None
         view_arch = view.terms.arch if view and not options.is_unattended else ""
         wheels = WheelSending(peer, self._store, self._python, self._imports)
         wheels.add_used(view_arch)
@@ -225,7 +221,7 @@ class MapSubmission:
         terms, packages = wheels.complete(DeliveryTerms(JobKind.MAP, inputs=inputs, is_private=True))
         requires, files = options.requires, None
         if self.settings.live_paths:
-            for_live = require_live_paths(view.terms if view else None, me.capabilities)
+            for_live = require_live_paths(view.terms if view else None)
             requires = f"({requires}) and ({for_live})" if requires else for_live
             terms = msgspec.structs.replace(terms, obstacle="its live files need this device")
         else:

@@ -11,7 +11,6 @@ from meshwit import events
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.console import log_warning
 from meshwit.client.delivery.recorded_job import POLL_S, RecordedJob
-from meshwit.client.delivery.sending_ahead import can_deliver
 from meshwit.client.executor import task_output
 from meshwit.client.executor.map_results import MapItems, MapResults, has_succeeded
 from meshwit.client.executor.map_reuse import EarlierMap, find_earlier_map, list_own_maps
@@ -93,8 +92,7 @@ def start_map(
         raise ValueError(f"the name of a map is one line of at most {TITLE_CHARS_MAX} characters")
     if is_in_task():
         raise PeerError("a task cannot start a stored map", "leave out its name")
-    if not can_deliver(peer := running_peer()):
-        raise PeerError("the peer of this device is older and stores no maps", "restart it: meshwit down, meshwit up")
+    peer = running_peer()
     shown_name = name or f"{getattr(function, '__name__', 'map')[:60]}()"
     submission = MapSubmission(function, zip(*iterables, strict=False), shown_name, options, settings)
     earlier = find_earlier_map(peer, submission) if name and not options.is_scheduled else None

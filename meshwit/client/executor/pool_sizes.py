@@ -4,13 +4,11 @@ Programs choose such a size for calls that wait, either for the network or for e
 """
 
 from collections.abc import Iterable
-from functools import cache
 from typing import Final
 
 from msgspec.structs import replace
 
 from meshwit.client.connection.control_client import ControlClient
-from meshwit.client.console import log_warning
 from meshwit.client.slot_sharing import count_per_slot
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.pycall.worker.file_guard import SHARED_STATE
@@ -38,11 +36,3 @@ def restrict_to_home(needs: StreamNeeds, pickles: Iterable[object]) -> StreamNee
     if not any(name in each and module in each for each in searched for module, name in _SHARED_STATE_NAMES):
         return needs
     return replace(needs, requires=f"({needs.requires}) and home" if needs.requires else "home")
-
-
-@cache
-def warn_of_old_devices(size: int) -> None:
-    """Warn once for each size that some devices ignore it."""
-    log_warning(
-        f"fewer than {size} calls may run at a time, because devices with meshwit 0.1.3 or older run only one per slot"
-    )

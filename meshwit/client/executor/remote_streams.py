@@ -49,7 +49,6 @@ def open_stream(client: ControlClient, asked: OpenStream, codec: Codec, on_event
     """Open a stream on a running peer.
 
     Raises:
-        OtherVersionError: the peer does not lead streams; nothing was started.
         NoAnswerError: the peer does not answer.
         PeerError: the peer refuses, or is gone before it answers.
         ValueError: the activity cannot be called like this.
@@ -57,7 +56,7 @@ def open_stream(client: ControlClient, asked: OpenStream, codec: Codec, on_event
     connection, answer = job_client.open_request(client, asked, Accepted)
     try:
         stream = RemoteStream(connection, codec, answer.slots, answer.bytes_max, on_event)
-        stream.takes_blobs, stream.device = answer.takes_blobs, answer.device
+        stream.device = answer.device
         stream.id = answer.job_id
         return stream
     except BaseException:
@@ -193,8 +192,7 @@ class RemoteStream(Stream):
                 with contextlib.suppress(Exception):  # e.g. at exit; the calls then fail with `why`
                     self._hand_over()
         except Exception as bug:  # an unknown type of value, or a bug on either side
-            hint = "the peer may run a different version: restart it"
-            why = job_client.PeerLostError(f"a message of the peer about the stream cannot be read: {bug}", hint)
+            why = job_client.PeerLostError(f"a message of the peer about the stream cannot be read: {bug}")
         self._end(why)
         self._signal.set()
         self._connection.close()

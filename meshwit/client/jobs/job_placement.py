@@ -213,9 +213,6 @@ def _send_to_peer[T](
         if not needs_peer:
             request.explain(f"{error.message}: this process runs the job alone")
         return None
-    except control_client.OtherVersionError as error:
-        request.explain(f"{error.message}: this process runs the job alone ({error.hint})")
-        return None
     except job_client.ArgumentsRefusedError as error:
         raise parameter_binding.ParameterError(error.message) from None
     except ScriptError as error:
@@ -302,15 +299,8 @@ def start_unchecked(
         raise
     except PeerError, ScriptError:
         return None
-    if started.outline is not None:
-        return started, *job_outline.script_from_outline(started.outline, source.text, source.name)
-    try:
-        script = compiling.compile_or_raise(source)
-    except ScriptError:
-        started.cancel()
-        started.close()
-        raise
-    return started, script, parameter_binding.named_job(script, job or None)
+    assert started.outline is not None
+    return started, *job_outline.script_from_outline(started.outline, source.text, source.name)
 
 
 def _make_peer_finder(say: Say, home: Path | None) -> Callable[[], ControlClient | None]:
@@ -336,7 +326,7 @@ def find_missing_modules(script: CompiledScript) -> list[Diagnostic]:
     """Return an error for each call whose modules neither this device nor the mesh of its running peer has."""
     elsewhere: list[str] = []
     if missing_modules.list_lacking(script) and first_running() is not None:
-        with contextlib.suppress(PeerError):  # also from an older peer, which would refuse the job
+        with contextlib.suppress(PeerError):
             client = control_client.first_peer()
             elsewhere = [] if client is None else client.controllers()
     return missing_modules.find_missing_modules(script, elsewhere)

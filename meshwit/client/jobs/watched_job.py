@@ -86,7 +86,7 @@ class WatchedJob:
 
     @property
     def outline(self) -> JobOutline | None:
-        """The outline of a job that was submitted unchecked; a peer of an earlier release sends none."""
+        """The outline of a job that was submitted unchecked."""
         return self._job.outline
 
     def wait(self, timeout_s: float | None = None) -> Outcome | None:

@@ -11,12 +11,10 @@ from typing import TextIO
 from meshwit.client import console
 from meshwit.client.connection.control_client import first_peer
 from meshwit.client.delivery.recorded_job import RecordedJob
-from meshwit.client.delivery.sending_ahead import can_deliver
 from meshwit.client.jobs.job_placement import JobRequest
 from meshwit.client.jobs.watched_job import LOOK_EVERY_S
 from meshwit.client.mesh import MeshJob, running_peer, submit_request
 from meshwit.client.render.frame_delivery import open_destination, read_frames
-from meshwit.client.render.legacy_renders import collect_legacy, follow_legacy
 from meshwit.client.render.related_jobs import list_pending_renders
 from meshwit.client.render.render_report import RenderProgress, RenderSummary, summarize
 from meshwit.events import Completed, JobWaiting
@@ -31,7 +29,6 @@ from meshwit.system.disks.descriptors import open_descriptor
 
 def follow_render(request: JobRequest, details: RenderDetails, progress: RenderProgress) -> RenderSummary:
     """Submit a render and save its frames. An interrupt cancels it. Raises as `RenderOutput`."""
-    is_recorded = can_deliver(running_peer())
     job = submit_request(request)
     try:
         if not console.is_captured():
@@ -39,7 +36,7 @@ def follow_render(request: JobRequest, details: RenderDetails, progress: RenderP
         job.on("queued", partial(_print_waiting, console.stderr()))
         if not details.work.cut:
             progress.estimate = partial(_ask_remaining_s, job.id)
-        return _follow_records(job, progress) if is_recorded else follow_legacy(job, details, progress)
+        return _follow_records(job, progress)
     except PeerError:  # the job continues, and its frames arrive when the peer is back
         raise
     except BaseException:
@@ -49,7 +46,6 @@ def follow_render(request: JobRequest, details: RenderDetails, progress: RenderP
 
 def collect_renders(progress: RenderProgress) -> Iterator[RenderSummary]:
     """Save the frames that have not arrived yet, without waiting for the peer's next try. Raises as `RenderOutput`."""
-    yield from collect_legacy(progress)
     peer = first_peer()
     for view in list_pending_renders(peer) if peer else ():
         if view.state in UNFINISHED:

@@ -158,7 +158,7 @@ class RenderOutput:
 
     def _find_frames_folder(self, video: Path) -> Path:
         """Each version of a scene has its own, so that renders that overlap cannot mix their frames."""
-        shared = video.with_name(f".{video.name}.frames")  # of earlier releases
+        shared = video.with_name(f".{video.name}.frames")  # stored frames may be in a folder for all versions
         if shared.is_dir() and any(map(self._is_made, shared.iterdir())):
             return shared
         version = blake2b(self._saver.source.encode(errors="replace"), digest_size=8).hexdigest()

@@ -4,7 +4,6 @@ Without a suitable local Blender, another device reads the scene. Its response i
 it determines which local files are sent and where frames are written.
 """
 
-import contextlib
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
@@ -170,9 +169,8 @@ def _inspect_remotely(
             "to render without them: --ignore-missing",
         )
     if plan.film:
-        with contextlib.suppress(TaskError, StreamEndedError):  # peers of earlier releases lack the activity
-            checked = executor.submit("Render.CheckFilm", stored.scene, scene, request.settings.percent, stored.files)
-            _refuse_film(checked.result())
+        checked = executor.submit("Render.CheckFilm", stored.scene, scene, request.settings.percent, stored.files)
+        _refuse_film(checked.result())
     stored = _bake(executor, stored, plan.unbaked, scene)
 
     def ready(by_frame: bool) -> StoredScene:

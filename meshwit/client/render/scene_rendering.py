@@ -12,12 +12,12 @@ import msgspec
 
 from meshwit.client import console
 from meshwit.client.connection.control_client import ControlClient
-from meshwit.client.delivery.sending_ahead import await_standby, can_deliver
-from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.delivery.sending_ahead import await_standby
+from meshwit.client.errors import CommandError
 from meshwit.client.executor.executor import Executor
 from meshwit.client.jobs.borrowing_consent import NEEDS_PEER, show_plan
 from meshwit.client.jobs.job_placement import detach_on_mesh
-from meshwit.client.mesh import attach, no_peer_error, running_peer
+from meshwit.client.mesh import no_peer_error, running_peer
 from meshwit.client.render.followed_renders import follow_render
 from meshwit.client.render.frame_jobs import build_request
 from meshwit.client.render.frame_saving import rank_last
@@ -57,9 +57,6 @@ def render_scene(request: RenderRequest, unsaved: Path | None, *, as_json: bool)
         peer = None if executor.here else running_peer()
         _check_options(queue, peer)
         awaited = find_awaited(peer, queue.after) if peer and queue.after else []
-        if peer and awaited and not can_deliver(peer):  # it could not read the scene at the start
-            console.say(sanitize(f"waiting for {awaited[0].label} to complete"))
-            attach(awaited[0].id).result()
         found = read_scene(executor, request, unsaved)
         work = rank_last(plan_work(request, found, requested_at), requested_at)
         for job in find_overlapping(peer, work) if peer else ():
@@ -67,7 +64,7 @@ def render_scene(request: RenderRequest, unsaved: Path | None, *, as_json: bool)
                 f"the earlier render {job} still writes to {work.folder}, but will not replace the frames of this one; "
                 f"to stop it: meshwit cancel {job}"
             )
-        if peer and queue.is_unattended and can_deliver(peer):
+        if peer and queue.is_unattended:
             return _detach(peer, request, work, found, () if unsaved else awaited)
         details, stored = store_inputs(work, found, is_local=peer is None)
         progress, began = RenderProgress(shows_files=not as_json), time.monotonic()
@@ -92,16 +89,15 @@ def show_sent_files(request: RenderRequest, unsaved: Path | None, *, as_json: bo
 
 def _check_options(queue: JobOptions, peer: ControlClient | None) -> None:
     queue.check()
-    needs, timeout_s = parse_needs(msgspec.structs.replace(queue, requires="")), parse_timeout(queue)
+    parse_needs(msgspec.structs.replace(queue, requires=""))
+    timeout_s = parse_timeout(queue)
     if peer is not None:
-        if (queue.detach or needs) and not can_deliver(peer):
-            problem = "the peer of this device is too old for --detach, --retries and resources"
-            raise CommandError(problem, "restart it: meshwit down, then meshwit up --background", ExitCode.FAILED)
-    elif queue.is_scheduled:
+        return
+    if queue.is_scheduled:
         raise CommandError("only a peer can start a render later", "start it: meshwit up --background")
-    elif queue.borrow:
+    if queue.borrow:
         raise CommandError(*NEEDS_PEER)
-    elif queue.detach or queue.on_end or timeout_s:
+    if queue.detach or queue.on_end or timeout_s:
         raise CommandError("--detach, --on-end and --timeout need a peer", "start it: meshwit up --background")
 
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from meshwit.client import session
 from meshwit.client.delivery.folder_sending import add_folder, describe_folder, has_own_standby
 from meshwit.client.delivery.package_sending import WheelSending
-from meshwit.client.delivery.sending_ahead import KEEP_ON, await_standby, can_deliver, store_details
+from meshwit.client.delivery.sending_ahead import KEEP_ON, await_standby, store_details
 from meshwit.client.jobs.job_placement import JobRequest, detach_on_mesh
 from meshwit.client.jobs.option_keywords import pin_home
 from meshwit.client.mesh import no_peer_error, running_peer
@@ -22,7 +22,6 @@ from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.model.delivery import DeliveryTerms, JobKind
 from meshwit.model.display_text import sanitize
 from meshwit.model.job_options import TITLE_CHARS_MAX
-from meshwit.peer.control.api import PeerError
 from meshwit.peer.delivery.stored_callers import TrainingCaller
 from meshwit.workspace.ahead.manifest import load_manifest
 from meshwit.workspace.entries import EntryKind, StoredContent
@@ -60,8 +59,7 @@ class TrainingDetails(TrainingCaller, frozen=True):
 def submit_training(plan: TrainingPlan, say: Callable[[str], None]) -> str:
     """Send the current directory ahead, and return the job's id. Raises OSError, ValueError and PeerError."""
     script, folder = TrainingScript(Path(plan.script), plan.arguments, plan.include), Path.cwd()
-    if not can_deliver(peer := running_peer()):
-        raise PeerError("the peer of this device is older and stores no trainings", "restart it")
+    peer = running_peer()
     store, python = BlobStore(user_folder()), describe_caller((), script.needs, sends_bytecode=False)
     wheels = WheelSending(peer, store, python, script.modules)
     wheels.add_used()

@@ -110,7 +110,7 @@ def _explain_unsent(script: ir.CompiledScript, activities: list[Activity], *, nu
     if once := next((each for each in activities if each.once), None):
         return f"it uses files, and `{once.name}` must not run twice"
     if not script.file_tasks or (not script.prepared_writes and any(each.prepares_write for each in activities)):
-        return "a device had an older meshwit when the job was submitted"
+        return "the job is stored in a format that records each file access separately"
     return ""
 
 

@@ -1,7 +1,7 @@
 """Messages between peers about blobs: one per frame, as MessagePack arrays with a tag. Core.
 
 A fetcher asks (`AskBlob`). A source reports what it has (`HasChunks`), and sends the list of chunk hashes by pages
-(`Hashes`) and the chunks (`Chunk`). Later versions append fields with defaults; earlier ones ignore unknown fields.
+(`Hashes`) and the chunks (`Chunk`).
 """
 
 from enum import IntEnum

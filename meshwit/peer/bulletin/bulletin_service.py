@@ -1,7 +1,6 @@
 """Connect the replica to the links and the disk. Shell.
 
-Older releases ignore its channel. The channel also carries each peer's current status, which is neither signed,
-stored nor relayed.
+Its channel also carries each peer's current status, which is neither signed, stored nor relayed.
 """
 
 import asyncio
@@ -122,7 +121,7 @@ class BulletinService:
         try:
             message = _DECODER.decode(raw)
         except msgspec.MsgspecError, ValueError, RecursionError:
-            return  # perhaps a message of a later release
+            return
         if isinstance(message, PeerStatus):
             self.on_status(link.peer, message.payload)
         else:

@@ -55,7 +55,7 @@ KINDS: Final = frozenset(
         "admission",
     )
 )
-"""The kinds with a limit of their own. Those of later releases are relayed too, and share one."""
+"""The kinds with a limit of their own. All others share one."""
 _OVERHEAD_BYTES: Final = 512
 
 

@@ -17,7 +17,7 @@ def register_profile(profile: Path) -> None:
 
 
 def find_profiles(home: Path | None = None) -> set[Path]:
-    """Return the registered profiles, and those in the user's homes and in `home`, which may be of older releases."""
+    """Return the registered profiles, and those in the user's homes and in `home`, which may be unregistered."""
     homes = [*find_homes(), *([home] if home else [])]
     found = [path for folder in homes for pattern in ("peers/*", "machines/*/peers/*") for path in folder.glob(pattern)]
     for entry in _index_folder().glob("[!.]*"):

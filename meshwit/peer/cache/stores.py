@@ -111,5 +111,5 @@ def _list_readable(store: CacheStore) -> list[CacheEntry]:
 
 def _list_blobs(blobs: BlobStore, profiles: set[Path]) -> list[CacheEntry]:
     promised = [profile / PROMISED_FOLDER for profile in profiles if (profile / JOBS_FILE).exists()]
-    has_unknown_pins = not all(map(Path.is_dir, promised))  # the first release kept its pins only in memory
+    has_unknown_pins = not all(map(Path.is_dir, promised))  # a stored profile may not list its pins
     return blobs.list_entries(promised, busy_since=0.0 if has_unknown_pins else find_busy_since())

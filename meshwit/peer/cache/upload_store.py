@@ -51,7 +51,7 @@ def name_uploads(roots: Iterable[str]) -> list[str]:
 
 
 def list_uploads(profiles: Iterable[Path]) -> Iterator[CacheEntry]:
-    """Jobs work in copies of the user's uploads, or in the uploads themselves if an older release started them.
+    """Jobs work in copies of the user's uploads. A stored job may work in the uploads themselves.
 
     The uploads of guests are copied into blobs at submission.
     """

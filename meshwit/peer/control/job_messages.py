@@ -27,7 +27,7 @@ from meshwit.peer.protocol.event_encoding import decode_event, encode_printable
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.stream_needs import StreamReport
 from meshwit.pycall.caller_context import CallerContext
-from meshwit.requirements.resources import Resources
+from meshwit.requirements.resources import NO_RESOURCES, Resources
 
 MESSAGE_BYTES_MAX: Final = 256 * 1024 * 1024
 PIECE_BYTES: Final = 512 * 1024
@@ -131,7 +131,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
         arguments: number of parts that each item has for the activity's arguments, see `lang.runtime.item_calls`.
         requires: requirement for the peers.
         retries: number of retries for a failed task.
-        resources: of each task. Release 0.1.0 has only `cores` and `memory_bytes`.
+        resources: of each task.
         calling: the program that opens it, whose place the worker processes of this device take.
         queue: makes it queue like a script job, with that title and priority.
         part_of: a job led here whose tasks these are. The stream has its place in the queue, and is not listed.
@@ -142,9 +142,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
     arguments: int | None = None
     requires: str = ""
     retries: int = 0
-    cores: int = 0
-    memory_bytes: int = 0
-    resources: Resources | None = None
+    resources: Resources = NO_RESOURCES
     calling: CallerContext | None = None
     queue: JobOptions | None = None
     duplicates: bool = False
@@ -176,13 +174,12 @@ ToPeer = Submit | Attach | Plan | Pause | Resume | Cancel | OpenStream | Items |
 
 class Accepted(msgspec.Struct, frozen=True, tag="accepted"):
     """The job is led. For a stream, `slots` is the number of its tasks that may run at the same time. `script` answers
-    `Attach`, `outline` an unchecked `Submit`. `takes_blobs`: large buffers of pickled calls may be blobs.
+    `Attach`, `outline` an unchecked `Submit`.
     `bytes_max`: for the items of a stream without an outcome. `device`: see `StreamRun`. `notice`: see `JobRun`."""
 
     job_id: str
     slots: int = 0
     script: JobScript | None = None
-    takes_blobs: bool = False
     outline: JobOutline | None = None
     bytes_max: int = UNACKNOWLEDGED_BYTES_MAX
     device: str = ""
@@ -308,7 +305,7 @@ def event_message(event: JobEvent) -> bytes:
 
 
 def event_of(message: Happened) -> JobEvent | None:
-    """The event; None if this version does not know it."""
+    """The event; None if it is invalid."""
     return decode_event(message.event)
 
 

@@ -125,6 +125,6 @@ class RunnablePeer(PeerApi, Protocol):
 
 
 SERVICE_VARIABLE: Final = "MESHWIT_AS_SERVICE"
-"""Marks the `meshwit up` of the login service. An option would break the service after a return to an older release."""
+"""Marks the `meshwit up` of the login service. An option would break the service after a rollback."""
 
 MakePeer = Callable[[UpOptions, JoinPrompt], RunnablePeer]

@@ -75,7 +75,7 @@ async def serve_stream(
     """Serve the stream to its end. Raises what `receive` and `send` raise, and StreamMisused."""
     held: dict[int, int] = {}
     bytes_max = max(UNACKNOWLEDGED_BYTES_MAX, int(MEMORY_SHARE_MAX * usable_memory_bytes()))
-    accepted = Accepted(stream.id, stream.slots, takes_blobs=True, bytes_max=bytes_max, device=stream.device)
+    accepted = Accepted(stream.id, stream.slots, bytes_max=bytes_max, device=stream.device)
     reading = asyncio.create_task(_read(stream, held, bytes_max, codec, receive))
     reporting = asyncio.create_task(_notify(stream, accepted, outcomes, held, codec, send))
     try:

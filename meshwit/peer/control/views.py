@@ -1,7 +1,4 @@
-"""JSON records describing the mesh, its peers and its jobs.
-
-New fields have defaults and unknown ones are ignored, so an older CLI works with a newer peer.
-"""
+"""JSON records describing the mesh, its peers and its jobs."""
 
 import datetime
 import re
@@ -48,7 +45,7 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
         controllers: version of each controller.
         rates: measured rates by activity, as strings with units.
         jobs: number of jobs that it leads or works for.
-        note: set if it is resting or has an older version.
+        note: set if it is resting or has another version.
         person: name of the person whose device it is; empty for nobody's.
         own: it belongs to the same person as this peer.
         load_known: False if its system hides the CPU load; `busy_cores` is then 0.
@@ -58,7 +55,7 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
         resting: why it takes no work from other devices now; empty if it does.
         drained: it was taken out of service; `may_drain` if this device may change that.
         failures: recent items that failed there but succeeded elsewhere, if there are several; `note` has the error.
-        builds: a digest of the contents of each package with controllers; empty up to version 0.1.3.
+        builds: a digest of the contents of each package with controllers.
         other_builds: the packages of which it has another build than this device, or another version.
     """
 
@@ -104,13 +101,12 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PersonDevice(msgspec.Struct, frozen=True):
-    """One of a person's devices; `enforces` is False for a release that does not know roles."""
+    """One of a person's devices."""
 
     id: str
     name: str
     role: str
     online: bool
-    enforces: bool
 
 
 class PersonView(msgspec.Struct, frozen=True, kw_only=True):
@@ -355,7 +351,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         older: number of jobs that ended earlier and are left out of the list, in the last of those that are in it.
         program: it is the calls of a Python caller, which has their results.
         owner: name of the person whose job it is; `owner_id` identifies whose share it uses.
-        submitter_id: id of the peer to which it was submitted; empty from older releases.
+        submitter_id: id of the peer to which it was submitted; a stored view may lack it.
         guest, full_access: name of the shared link that started it, and whether that link has full access.
         may_steer: this device may pause, resume, cancel and change it.
         interactive: it runs beside its owner's first job instead of queueing.

@@ -195,8 +195,8 @@ class DeliveryService:
         missing = await self.sending.list_missing(spec.id, terms, standbys)
         if is_plan:
             sent = SentSoftware(
-                has_named=terms.software is not None and all(map(self.sending.can_protect, standbys)),
-                whole=set(terms.whole) if all(map(self.sending.takes_packages, standbys)) else set(),
+                has_named=terms.software is not None and all(map(self._engine.mesh.is_own, standbys)),
+                whole=set(terms.whole),
                 left_out=terms.left_out,
             )
         else:
@@ -232,7 +232,7 @@ class DeliveryService:
 
     def confirm(self, job: str, receipt: DeliveryReceipt) -> None:
         """Note that the results of a job have arrived, which lets them expire; or why they have not."""
-        if receipt.is_for_values or (receipt.is_for_values is None and self._is_map_with_folder(job)):
+        if receipt.is_for_values:
             self._post(f"delivered:{job}{_VALUES}", receipt.epoch)
             return
         if (pending := self._pending.get(job)) is not None:
@@ -379,7 +379,7 @@ class DeliveryService:
     def _find_posted_epoch(self, job: str, submitter: PeerId) -> int:
         person_of, posted = self._engine.mesh.policy.person_of, self._bulletin.replica.read(f"delivered:{job}", int)
         if posted.keys() - {submitter} and self._is_map_with_folder(job):
-            return posted.get(submitter, 0)  # a peer of version 0.1.2 posts this when it has fetched only the values
+            return posted.get(submitter, 0)  # a stored record of another device may cover only the values
         return max((epoch for by, epoch in posted.items() if person_of(by).id == person_of(submitter).id), default=0)
 
     def _find_terms(self, job: str) -> DeliveryTerms | None:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from meshwit.cancel_shield import wait_shielded
-from meshwit.events import PROTECTED, ProtectionChanged
+from meshwit.events import ProtectionChanged
 from meshwit.lang import compiled_script as ir
 from meshwit.lazy import lazy_module
 from meshwit.model.delivery import JobKind
@@ -37,7 +37,6 @@ from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.job_resumer import has_files
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.large_outcome import ScriptProcessError
-from meshwit.peer.protocol.package_versions import DELIVERY, LATE_DELIVERY
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.records import JobSpec
@@ -81,7 +80,7 @@ class JobProtection:
         self._run_beside(running, self._protect(running, spec, script, asked))
 
     def _is_preferred(self, job: str, peer: PeerId) -> bool:
-        return job in self._wanted and self._deliveries.sending.can_protect(peer)
+        return job in self._wanted and self._engine.mesh.is_own(peer)
 
     def _watch_sent_job(self, running: RunningJob, spec: JobSpec) -> None:
         if spec.has_folder and spec.submitter == self._engine.me and spec.ticket.kind in _REPORTED_KINDS:
@@ -138,7 +137,6 @@ class JobProtection:
             spec,
             delivery=terms.without_inputs(),
             arguments=replace(spec.arguments, blobs=list(dict.fromkeys([*spec.arguments.blobs, *terms.blobs]))),
-            software=(spec.software or {}) | DELIVERY | LATE_DELIVERY,
         )
         await self._replication.amend(amended)
         running.ticket = amended.ticket
@@ -149,7 +147,7 @@ class JobProtection:
         """A standby that may not get the folder would keep a copy of the job that never ends."""
         if others := self._replication.core.jobs[running.id].replicas.unpreferred:
             name = self._engine.mesh.name_of(min(others))
-            raise PeerError(f"its files cannot go to {name}, which is not marked as yours or has an older meshwit")
+            raise PeerError(f"its files cannot go to {name}, which is not marked as yours")
 
     async def _send_files(self, running: RunningJob) -> None:
         """Raises PeerError if every standby refuses them. One that fails alone is asked again with the terms."""
@@ -185,7 +183,7 @@ class JobProtection:
             state = "not protected yet" if obstacle.is_temporary else "not protected"
             return _Protection(f"{state}: the job is stored on {names} too, but {obstacle.reason}")
         promise = describe_protection(names, self._engine.name, obstacle.caveat)
-        return _Protection(f"{PROTECTED} {promise}", is_protected=True)
+        return _Protection(f"protected: {promise}", is_protected=True)
 
     def _report(self, running: RunningJob, state: _Protection, *, is_announced: bool = True) -> None:
         running.protection = state.text

@@ -96,8 +96,7 @@ class LatePackages:
     async def _send(self, running: RunningJob, amended: JobSpec, wheels: list[BlobRef]) -> None:
         """Transfer the wheels first: a standby stores no results while it fetches the blobs of a specification."""
         self._replication.stored_jobs.pins.add(running.id, (name for name, _ in amended.arguments.blobs))
-        # Standbys of an older release have got their wheels with the map.
-        standbys = list(filter(self._sending.can_protect, self._sending.list_ready(running.id)))
+        standbys = list(filter(self._replication.is_own, self._sending.list_ready(running.id)))
         if refusal := await self._sending.offer_to_standbys(running.id, wheels):
             raise PeerError(refusal)  # they would refuse the amended map, and no longer keep its results
         term = self._replication.term(running.id)

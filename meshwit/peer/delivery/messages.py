@@ -48,7 +48,7 @@ class RecordPage(msgspec.Struct, frozen=True):
         stored: for a command, the blob with the list of `records` instead, if they are large.
         has_more: further records can be read at once.
         state, error: how the job has ended, on its last page.
-        term: that of the leader whose records count; None from peers up to version 0.1.3.
+        term: that of the leader whose records count.
     """
 
     cursor: RecordCursor
@@ -78,8 +78,8 @@ class DeliveryReceipt(msgspec.Struct, frozen=True):
 
     Attributes:
         is_for_values: it covers only the values of a map, and not the files that its calls have written.
-            Programs up to version 0.1.2 leave it out, and never write those files.
-        term: that leader's; None if a peer or program up to version 0.1.3 was involved.
+            A stored receipt may have None.
+        term: that leader's; a stored receipt may have only the epoch.
     """
 
     epoch: int = 0

@@ -38,7 +38,6 @@ from meshwit.workspace.ahead.folder_setup import FolderSetup
 from meshwit.workspace.ahead.manifest import load_manifest
 from meshwit.workspace.ahead.stand_in import find_stand_in
 from meshwit.workspace.entries import StoredContent
-from meshwit.workspace.file_view.availability import MAP_FILES
 from meshwit.workspace.file_view.view_or_copy import explain_copying
 
 _sent_packages = lazy_module("meshwit.environments.sent_packages")
@@ -126,9 +125,6 @@ class PythonJobs:
         engine, caller = self._engine, await asyncio.to_thread(self._load_caller, spec)
         if caller is None or caller.files is None:
             return Obstacle("the files that its calls may use were not sent")
-        workers = filter(None, map(engine.leader_service.workers.get, standbys))
-        if not all(MAP_FILES in (worker.capabilities or ()) for worker in workers):
-            return Obstacle("its meshwit is older, and cannot give calls their files")
         running = next((job for job in engine.leader_service.jobs if job.id == spec.id), None)
         first = await self._read_first_calls(running, spec) if running and caller.files.runs_at_home else None
         has_views = bool(caller.view) and all(map(self._deliveries.sending.can_share_software, standbys))

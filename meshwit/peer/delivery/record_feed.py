@@ -80,7 +80,7 @@ class RecordFeed:
     async def read_specification(self, job: str) -> tuple[JobSpec, list[bytes]]:
         """A job as it was submitted, with the buffers of its arguments. Raises PeerError."""
         for holder in await self.list_holders(job):
-            with contextlib.suppress(PeerError):  # older releases lack this call
+            with contextlib.suppress(PeerError):
                 found = await self._calls.call(holder, "specification", job, _Specification, PAGE_S)
                 return found.spec, found.buffers
         raise PeerError(f"no device that is online can send the parameters of the job {job}")

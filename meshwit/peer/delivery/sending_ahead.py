@@ -21,7 +21,6 @@ from meshwit.peer.delivery.messages import JobId, SendingView
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.leader.steps.eligibility import left_to_worker, with_programs
 from meshwit.peer.leader.steps.step_settings import StepSettings
-from meshwit.peer.protocol.peer_calls import PROTECTS_JOBS, TAKES_PACKAGES
 from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.takeover_handler import CannotLeadError
@@ -132,14 +131,6 @@ class InputSending:
         """Return the folders of this device that are never sent."""
         return [*self._engine.device.private, *find_homes(), undo_folder(), SYSTEM.cache_folder()]
 
-    def can_protect(self, peer: PeerId) -> bool:
-        """Whether a peer could take the folder of a running job, or the programs of a scheduled one."""
-        return self._engine.mesh.is_own(peer) and PROTECTS_JOBS in self._find_capabilities(peer)
-
-    def takes_packages(self, peer: PeerId) -> bool:
-        """Whether a peer knows the whole packages of a scheduled job."""
-        return TAKES_PACKAGES in self._find_capabilities(peer)
-
     def can_share_software(self, peer: PeerId) -> bool:
         """Whether a peer can run programs that this device has sent ahead."""
         own, other = self._engine.capabilities, self._find_capabilities(peer)
@@ -185,7 +176,7 @@ class InputSending:
     async def ask_for_room(self, peers: Iterable[PeerId]) -> list[int]:
         """Return the bytes of packages that each peer has room for. One that does not say may have any number."""
         rooms = dict.fromkeys(peers, sys.maxsize)
-        for peer in filter(self.takes_packages, rooms):
+        for peer in rooms:
             with contextlib.suppress(PeerError):
                 rooms[peer] = await self._engine.services.calls.call(peer, "package-room", None, int, 2.0)
         return list(rooms.values())
@@ -207,11 +198,10 @@ class InputSending:
     async def offer_to_standbys(self, job: str, blobs: list[BlobRef]) -> str:
         """Send blobs slowly that the job is about to refer to. Returns the error if every standby refuses them.
 
-        A standby stores no results while it fetches the blobs of a record. One that fails alone, or whose meshwit is
-        too old for this, gets them in that way.
+        A standby stores no results while it fetches the blobs of a record. One that fails alone gets them in that way.
         """
         self._replication.stored_jobs.pins.add(job, (name for name, _ in blobs))
-        standbys = list(filter(self.can_protect, ready := self.list_ready(job)))
+        standbys = list(filter(self._engine.mesh.is_own, ready := self.list_ready(job)))
         failures = [await self._send_slowly(job, blobs, standby) for standby in standbys]
         if failures and all(failures) and ready == self.list_ready(job):
             return f"{self._engine.mesh.name_of(standbys[0])}: {failures[0]}"

@@ -38,7 +38,7 @@ class StoredCaller(msgspec.Struct, frozen=True, kw_only=True):
         packages: the hash of its `sent_packages`.
         reused: the hash of its `ReusedResults`; may be empty.
         files: None unless its folder was sent ahead.
-        view: that of `program`. It is stored apart, or a leader of version 0.1.2 would serve its own disk in it.
+        view: that of `program`, which is stored without one.
         deferred: the packages that devices with views may still lack; see `late_packages`.
     """
 

@@ -143,7 +143,7 @@ def sweep(root: Path) -> None:
 
 
 def _prefix() -> str:
-    """Prefix for this process's directories. Earlier releases use it to detect that the process is gone."""
+    """Prefix for this process's directories. It lets `sweep` detect that the process is gone."""
     return f"meshwit-exec-{os.getpid()}-{int(SYSTEM.process_started_at() * 1000)}-"
 
 

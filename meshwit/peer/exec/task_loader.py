@@ -36,7 +36,6 @@ from meshwit.plugins.context import Context, leave_scratch
 from meshwit.plugins.controller import Controller
 from meshwit.plugins.packages import (
     ControllerPackage,
-    are_compatible,
     first_package_change,
     package_of,
     with_change_warning,
@@ -58,7 +57,6 @@ from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.task_multiprocessing import TaskMultiprocessing
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
 from meshwit.system import SYSTEM
-from meshwit.version import JOB_PROTOCOL
 
 if TYPE_CHECKING:
     from meshwit.pycall.worker import file_accesses, folder_mirror, input_watch
@@ -87,7 +85,7 @@ class WorkerEnvironment(Codec):
         self.context = self.context_of(setup["roots"])
         self._tags: dict[str, str] = setup["tags"]
         self._packages = msgspec.convert(setup.get("packages", {}), dict[str, ControllerPackage])
-        self._peer_protocol: str = setup.get("meshwit", JOB_PROTOCOL)
+        self._peer_version: str = setup.get("meshwit", meshwit.__version__)
         self._changes: dict[str, str] = {}
         self._controllers: dict[str, Controller] = {}
         self.registry = Registry(())
@@ -239,7 +237,7 @@ class WorkerEnvironment(Codec):
             UnfitWorkerError: this process imports another version than the peer did.
             Exception: any error of a controller.
         """
-        if not are_compatible(JOB_PROTOCOL, self._peer_protocol):
+        if meshwit.__version__ != self._peer_version:
             raise UnfitWorkerError(
                 f"meshwit {meshwit.__version__} was installed since this peer started: restart the peer"
             )

@@ -1,5 +1,5 @@
 """The main module of a worker process: ``python -m meshwit.peer.exec.worker_main LIFELINE``, started only for a pool.
-Its first frame is the configuration. A peer that is still of release 0.1.0 passes that instead of LIFELINE.
+Its first frame is the configuration.
 
 The main thread runs tasks. A second thread reads the pipe, so that runs can be recalled and results flushed while a
 task is busy. It also ends the process, with its process group, as soon as the pool is gone. On Linux the kernel does
@@ -513,9 +513,7 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = USUAL
     elif role == TEMPLATE:
         _import_ahead(*USUAL_MODULES)
         sys.argv[1:] = [str(_import_object("meshwit.peer.forking.template_main:serve_template")(int(sys.argv[2])))]
-    argument = sys.argv[1]
-    given = msgspec.json.decode(argument, type=WorkerConfig) if argument.startswith("{") else None
-    SYSTEM.die_when_closed(given.lifeline if given is not None else int(argument))
+    SYSTEM.die_when_closed(int(sys.argv[1]))
     SYSTEM.contain_descendants()
     SYSTEM.decline_throttling()
     fd_in, fd_out = os.dup(0), os.dup(1)
@@ -524,7 +522,7 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = USUAL
     sys.argv[1:] = []
     if role not in (FORK_SERVER, TEMPLATE):
         _import_ahead(preloaded)  # while the configuration is on its way
-    config = given or _read_config(fd_in)
+    config = _read_config(fd_in)
     if config is None:
         return
     sys.path[:] = config.path or sys.path

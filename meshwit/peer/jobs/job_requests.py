@@ -66,7 +66,6 @@ from meshwit.peer.sched.rate_model import ObservedPace
 from meshwit.peer.transport.frames import Channel
 from meshwit.peer.transport.links import Link, Links
 from meshwit.plugins.packages import package_of
-from meshwit.requirements.resources import Resources
 
 EXPERIENCE_FILE: Final = "seen_of_jobs.msgpack"
 _FILE_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -240,11 +239,10 @@ class JobRequests:
         task = item_call(self.engine.registry.offer, asked.activity, asked.arguments, self.list_controllers())
         self._check_packages(required_software([task.activity.name], self.engine.device.owners))
         self.engine.mesh.need_rates([task.activity.name])
-        resources = asked.resources or Resources(max(0, asked.cores), max(0, asked.memory_bytes))
         job = self.engine.open_stream(
             task,
             on_outcomes,
-            needs=StreamNeeds(asked.requires, asked.retries, resources, asked.duplicates),
+            needs=StreamNeeds(asked.requires, asked.retries, asked.resources, asked.duplicates),
             roots=(),
             calling=asked.calling,
         )
@@ -337,9 +335,6 @@ class JobRequests:
         job = asked.job or next(iter(script.jobs))
         leader_service = self.engine.leader_service
         workers = leader_service.workers.values()
-        script = script.with_file_tasks(
-            all(worker.takes_files for worker in workers), all(worker.prepares_writes for worker in workers)
-        )
         defaults = with_job_needs(StepSettings(), parse_needs(asked.queue))
         script = script.with_layout(choose_layout(script, job, workers, leader_service.owners, defaults))
         lines: list[str] = []

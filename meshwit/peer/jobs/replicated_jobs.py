@@ -21,10 +21,6 @@ from meshwit.codec import Buffer, CodecError
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
-from meshwit.lang.offer import reads_table
-from meshwit.lang.runtime.job_tasks import grid_tasks
-from meshwit.lang.runtime.task_packing import activities_in
-from meshwit.model.delivery import JobKind
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.outcome import Outcome
@@ -44,11 +40,6 @@ from meshwit.peer.leader.steps.step_settings import StepSettings, with_job_needs
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.package_versions import (
-    CALL_LAYOUT,
-    DELIVERY,
-    LATE_DELIVERY,
-    PREPARED_WRITES,
-    RECORDS_FORMAT_2,
     describe_mismatch,
     installed_builds,
     installed_software,
@@ -66,7 +57,6 @@ from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.replication.store.job_store import StoreError
 from meshwit.peer.replication.store.replay import RecordsTooLargeError, Replay
 from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob, TakeoverHandler
-from meshwit.version import JOB_PROTOCOL
 
 SETTLE_S: Final = 0.1
 """Time for short tasks to end before this peer stops: the next leader would run them again, and they may have changed
@@ -123,14 +113,7 @@ class ReplicatedJobs:
         self._me = device.me
         self._name = device.name
         self._leader_service = leader_service
-        self._software = (
-            installed_software(leader_service.owners)
-            | RECORDS_FORMAT_2
-            | DELIVERY
-            | LATE_DELIVERY
-            | PREPARED_WRITES
-            | CALL_LAYOUT
-        )
+        self._software = installed_software(leader_service.owners)
         self._builds = installed_builds(leader_service.owners)
         self._upgraded: set[str] = set()
         self._package_change = device.package_change
@@ -215,22 +198,10 @@ class ReplicatedJobs:
         """The specification of a new job, and the buffers of its arguments. Raises CodecError."""
         content, buffers = content_of(self._codec, list(arguments))
         names = names_used(script, job)
-        is_each = safety.delivery is not None and safety.delivery.kind == JobKind.EACH
-        file_tasks = is_each or all(each.takes_files for each in self._leader_service.workers.values())
-        prepared_writes = all(each.prepares_writes for each in self._leader_service.workers.values())
-        script = script.with_file_tasks(file_tasks, prepared_writes)
-        used = [each for name in names if (each := script.offer.activities.get(name))]
-        has_new_records = any(map(reads_table, used)) or (
-            any(each.takes_sent_files for each in used) and any(sends for *_, sends in grid_tasks(script, job))
-        )
-        has_prepared_writes = any(each.prepares_write for each in used) and any(
-            call.activity.prepares_write for task, *_ in grid_tasks(script, job) for call in activities_in(task)
-        )
         terms = safety.delivery
         needs = parse_needs(queue, tasks_per_slot=terms.tasks_per_slot if terms else 0)
         if terms is not None:
             content = msgspec.structs.replace(content, blobs=list(dict.fromkeys([*content.blobs, *terms.blobs])))
-        needs_delivery = terms and (terms.is_private or (queue.is_scheduled and terms.kind != JobKind.SCRIPT))
         spec = JobSpec(
             id=new_id(),
             text=script.text,
@@ -244,13 +215,9 @@ class ReplicatedJobs:
             memory_max_bytes=memory_max_bytes,
             keep_s=safety.keep_s,
             standbys=safety.standbys,
-            software=required_software(names, self._leader_service.owners)
-            | {"meshwit": JOB_PROTOCOL}
-            | (RECORDS_FORMAT_2 if file_tasks and has_new_records else {})
-            | (PREPARED_WRITES if has_prepared_writes else {})
-            | (DELIVERY if needs or needs_delivery else {}),
-            file_tasks=file_tasks,
-            prepared_writes=prepared_writes,
+            software=required_software(names, self._leader_service.owners),
+            file_tasks=True,
+            prepared_writes=True,
             title=queue.title,
             priority=queue.priority,
             borrow=queue.borrow,
@@ -271,8 +238,7 @@ class ReplicatedJobs:
         script = spec.configure(script)
         workers = leader_service.workers.values()
         layout = choose_layout(script, spec.name, workers, leader_service.owners, self._settings_of(spec))
-        software = (spec.software or {}) | ({} if layout == ir.USUAL_LAYOUT else CALL_LAYOUT)
-        return msgspec.structs.replace(spec, layout=layout, software=software)
+        return msgspec.structs.replace(spec, layout=layout)
 
     def adapt_to_installed(self, spec: JobSpec) -> JobSpec:
         """The specification of a job that has not begun, with this device's builds if their versions can run it."""

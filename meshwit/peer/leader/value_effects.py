@@ -18,7 +18,7 @@ from meshwit.lang.runtime.expression_compiler import fail_with
 from meshwit.lang.runtime.task_packing import pack
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize, size_of
 from meshwit.lazy import lazy_module
-from meshwit.model.activity_warnings import as_output, collect_warnings
+from meshwit.model.activity_warnings import collect_warnings
 from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
 from meshwit.model.joined_output import split_streams
@@ -306,8 +306,6 @@ def take_report(
         step=step,
     )
     outputs = {item: rest for item, text in done.outputs.items() if (rest := text[done.told.get(item, 0) :])}
-    for item, warnings in done.warnings.items():
-        outputs[item] = outputs.get(item, "").removesuffix(as_output(warnings))
     if void := leader.take_recalled(done.step, report.peer, read.numbers):
         results = (each for each in map(ItemResult, read.numbers, read.values, read.seconds) if each.number not in void)
         read = _as_reported(list(results), {item: fault for item, fault in read.faults.items() if item not in void})

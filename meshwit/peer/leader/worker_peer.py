@@ -82,22 +82,6 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
         return self.controllers is None or reference in self.controllers
 
     @property
-    def takes_files(self) -> bool:
-        """False for a peer of version 0.1.0, which cannot run tasks on files that are sent with them."""
-        return (self.controllers or {}).get("meshwit.plugins.files:Files") != "0.1.0"
-
-    @property
-    def prepares_writes(self) -> bool:
-        """False for a peer up to version 0.1.2, which refuses tasks with an `Activity.prepares_write`."""
-        return (self.controllers or {}).get("meshwit.plugins.files:Files") not in ("0.1.0", "0.1.1", "0.1.2")
-
-    def follows(self, system_name: str) -> bool:
-        """Whether its Python calls use files as that system does. Versions up to 0.1.3 know only their own ways."""
-        version = (self.controllers or {}).get("meshwit.plugins.files:Files")
-        is_alike = (self.capabilities or {}).get("os", system_name) == system_name
-        return is_alike or version not in ("0.1.0", "0.1.1", "0.1.2", "0.1.3")
-
-    @property
     def offered(self) -> Mapping[str, object] | None:
         """Its capabilities, plus `mine`, `home` and `runs_code`, which only the leader can decide."""
         if self.capabilities is None:

@@ -35,8 +35,6 @@ from meshwit.peer.protocol.tasks import (
 
 PROGRESS_VALID_S: Final = 1.0
 """Lifetime of a peer's last task report; a working peer sends four per second."""
-UNKNOWN_TASK: Final = "what was sent is no task"
-OLDER: Final = "it has an older meshwit, which does not know this kind of task"
 REPORTED_MAX: Final = 256
 """Maximum number of tasks per peer that may report progress."""
 
@@ -147,8 +145,7 @@ class WorkerReports:
                 if items.sane:
                     self._perform(job, leader.given_back(step, peer, items.numbers, now))
             case StepRefused(step=step, why=reason):
-                why = OLDER if reason == UNKNOWN_TASK else reason[:400]
-                self._perform(job, leader.refused(step, peer, why, now))
+                self._perform(job, leader.refused(step, peer, reason[:400], now))
             case WorkerProcessDied(step=step, worker=worker, cause=cause):
                 self._perform(job, leader.worker_died(step, peer, worker, cause[:400], now))
             case _:

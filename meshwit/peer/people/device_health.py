@@ -23,7 +23,6 @@ from meshwit.peer.leader.effects import BlameDevice
 from meshwit.peer.mesh.peer_views import match_peers
 from meshwit.peer.people.mesh_policy import MeshPolicy
 from meshwit.peer.policy.roles import Right
-from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
 
 FAILURES_SHOWN_MIN: Final = 2
 FAILURES_KEPT_S: Final = 24 * 3600.0
@@ -74,8 +73,6 @@ class DeviceHealth:
         peer = found[0]
         if not peer.may_drain:
             raise PeerError(f"only the owner of {peer.name} or an admin may drain it")
-        if peer.capabilities and ANSWERS_CALLS not in peer.capabilities:
-            raise PeerError(f"{peer.name} has an older release, which cannot be drained")
         await self._bulletin.publish(f"drain:{peer.id}", asked.drained)
         state = "finishes its running tasks, and takes no more from other devices" if asked.drained else "is in service"
         return f"{peer.name} {state}"

@@ -62,8 +62,6 @@ class OwnerLimits:
         peers = self._peers()
         peer = own_device(name or peers[0].id, peers, "set its limits")
         device = PeerId(peer.id)
-        if device not in self._policy.devices:
-            raise PeerError(f"{peer.name} has an older release, which has no such limits")
         if error := _limits_error(asked):
             raise PeerError(error)
         if changes := {field: value for field, value in msgspec.structs.asdict(asked).items() if value is not None}:

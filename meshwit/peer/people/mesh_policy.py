@@ -21,12 +21,10 @@ DEVICE: Final = "device"
 
 
 class DeviceRecord(msgspec.Struct, frozen=True):
-    """Topic `device`: lets peers that never met a device judge its records, and shows that it enforces roles."""
+    """Topic `device`: lets peers that never met a device judge its records."""
 
     chain: bytes
     has_left: bool = False
-    revokes_tokens: bool = False
-    """It refuses the tokens that `TokenRevocations` lists."""
 
 
 class JobAmendment(msgspec.Struct, frozen=True, omit_defaults=True):

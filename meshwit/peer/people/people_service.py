@@ -52,8 +52,8 @@ class PeopleService:
             policy.meet(device, chain)
         keeper.may_expel = self._may_expel
         policy.expelled = lambda: keeper.membership.expelled
-        if policy.devices.get(self._me) != (record := DeviceRecord(keeper.chain, revokes_tokens=True)):
-            with contextlib.suppress(ValueError):  # no room: others then treat this device like an older release
+        if policy.devices.get(self._me) != (record := DeviceRecord(keeper.chain)):
+            with contextlib.suppress(ValueError):  # no room: then only peers that have met it accept its records
                 bulletin.replica.publish(DEVICE, record, time.time(), valid_until(keeper.membership.chain))
 
     @property
@@ -87,7 +87,7 @@ class PeopleService:
             roles = {each: policy.table.role_of(policy.chains[each]) for each in devices if each in listed}
             if roles:
                 shown = [
-                    PersonDevice(member, policy.name_of(member), str(role), member in online, member in policy.devices)
+                    PersonDevice(member, policy.name_of(member), str(role), member in online)
                     for member, role in roles.items()
                 ]
                 views.append(
@@ -204,8 +204,7 @@ class PeopleService:
                 self._keeper.expel(device, known)
         except TrustError as error:
             raise PeerError(error.message, error.hint) from error
-        remaining = self._members().keys() & self._listed().keys()
-        return "".join(f"; {note}" for note in self.tokens.describe(devices, remaining, time.time()))
+        return "".join(f"; {note}" for note in self.tokens.describe(devices, time.time()))
 
     async def leave(self) -> None:
         """Record that this device leaves, unless the others would have no admin."""

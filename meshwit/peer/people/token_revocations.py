@@ -1,7 +1,6 @@
 """Revoke a token once a device that it admitted is expelled, which could otherwise return as a new one. Core.
 
 Certificates do not say how a device was admitted. So the admitting peer publishes each admission as a record.
-Releases up to 0.1.3 neither publish nor read these records.
 """
 
 import contextlib
@@ -57,17 +56,15 @@ class TokenRevocations:
         """The ids of the tokens that admit nobody any more."""
         return frozenset(each.token for each in self._find(self._policy.expelled()) if each.token)
 
-    def describe(self, expelled: Collection[PeerId], members: Collection[PeerId], now: float) -> Iterator[str]:
-        """Say whether the tokens that admitted these devices can admit them again, through the other `members`."""
+    def describe(self, expelled: Collection[PeerId], now: float) -> Iterator[str]:
+        """Say whether the tokens that admitted these devices can admit them again."""
         records = self._find(expelled)
-        if (until := max((each.token_expires_at for each in records), default=0)) > now:
+        if any(each.token_expires_at > now for each in records):
             yield "the token with which they joined is revoked, so make a new one for others who still need it"
-            if older := sorted(self._policy.name_of(each) for each in members if not self._revokes_tokens(each)):
-                yield f"but it still works until {_format_date(until)} unless you update meshwit on {', '.join(older)}"
         unrecorded = set(expelled) - {each.device for each in records}
         if (until := max(map(self._bound_expiry, unrecorded), default=0)) > now:
             yield (
-                "releases up to 0.1.3 keep no record of admissions, so if they have a token, it is not revoked: "
+                "there is no record of how they joined, so if they have a token, it is not revoked: "
                 f"it admits them again until it expires, at the latest on {_format_date(until)}"
             )
 
@@ -82,9 +79,6 @@ class TokenRevocations:
             if (introducer := self._policy.devices.get(PeerId(record.introducer))) and introducer.has_left:
                 found += by_device.pop(record.introducer, ())
         return found
-
-    def _revokes_tokens(self, device: PeerId) -> bool:
-        return device in self._policy.devices and self._policy.devices[device].revokes_tokens
 
     def _bound_expiry(self, device: PeerId) -> int:
         """When any token that may have admitted a device has expired; 0 if it needed none."""

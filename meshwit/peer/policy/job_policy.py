@@ -57,7 +57,7 @@ class JobPolicy:
         return self.guest_named(ticket.guest) if has_share else self.person_of(device)
 
     def ticket_from(self, leader: PeerId, job: str, sent: JobTicket | None) -> JobTicket:
-        """The ticket that counts for a leader's job. Older releases send none, and guests lead only their own jobs."""
+        """The ticket that counts for a leader's job. Guests lead only their own jobs."""
         if sent is None or not self.may_stand_by(leader, sent):
             sent = JobTicket(leader)
         return self.current(job, sent)

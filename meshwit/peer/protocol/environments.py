@@ -6,7 +6,7 @@ from meshwit.environments.descriptions import PinnedPackages, PinQuery, WheelQue
 
 
 class PackageRequest(msgspec.Struct, frozen=True, array_like=True, tag=94):
-    """Sent only to a leader whose step had a `CallerPython`, which older peers drop."""
+    """Sent to a leader whose step had a `CallerPython`."""
 
     serial: int
     query: PinQuery | WheelQuery

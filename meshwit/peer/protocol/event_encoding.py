@@ -31,7 +31,7 @@ def json_printable(message: object) -> bytes:
 
 
 def decode_event(data: bytes | msgspec.Raw) -> JobEvent | None:
-    """Decode an event; None if this version does not know it."""
+    """Decode an event; None if it is invalid."""
     try:
         return _DECODER.decode(data)
     except msgspec.DecodeError, UnicodeDecodeError, RecursionError:

@@ -14,25 +14,14 @@ import msgspec
 
 from meshwit.events import OTHER_BUILD
 from meshwit.plugins.builds import builds_differ
-from meshwit.plugins.packages import are_compatible, can_run, package_of
+from meshwit.plugins.packages import can_run, package_of
 
 type Software = dict[str, str]
 """Versions by package."""
 type Builds = dict[str, str]
 """Builds by package, as far as they are known."""
-RECORDS_FORMAT_2: Final = {"meshwit-records": "2"}
-"""Required by a job whose records may hold a `codec.ColumnTable`, or a step whose tasks use files. A peer of version
-0.1.0 that joins during the job lacks it, so it declines to be a standby."""
-DELIVERY: Final = {"meshwit-delivery": "1"}
-"""Required by a job that peers up to version 0.1.1 would lead wrongly, since they ignore parts of its `JobSpec`."""
-LATE_DELIVERY: Final = {"meshwit-late-delivery": "1"}
-"""Required by a job that got its `DeliveryTerms` while it ran. Peers up to version 0.1.2 would not store them."""
-PREPARED_WRITES: Final = {"meshwit-prepared-writes": "1"}
-"""Required by a job with a step that peers up to version 0.1.2 would replay as single calls."""
-CALL_LAYOUT: Final = {"meshwit-call-layout": "1"}
-"""Required by a job with an unusual `CallLayout`, which peers up to version 0.1.3 would ignore in their replay."""
 _OWN: Final = package_of(__name__)
-"""This package is listed with its `JOB_PROTOCOL`. Unlike with others, an older one may run what a newer one asks."""
+"""Any version of this package will do: linked peers have one protocol, and each reads the records of stored jobs."""
 
 
 class ControllerVersion(msgspec.Struct, frozen=True):
@@ -93,10 +82,12 @@ def describe_mismatch(
     """
     reasons = []
     for package, version in sorted(wanted.items()):
+        if package == _OWN:
+            continue
         there = here.get(package)
         if there is None:
             reasons.append(f"has no {package}")
-        elif not (are_compatible if package == _OWN else can_run if or_newer else eq)(there, version):
+        elif not (can_run if or_newer else eq)(there, version):
             reasons.append(f"has {package} {there}, the job wants {version}")
         elif there == version and builds_differ(*(each.get(package, "") for each in builds)):
             reasons.append(f"{OTHER_BUILD} {package} {version}")

@@ -113,7 +113,7 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
     resources: Resources = NO_RESOURCES
     programs: str = ""
     ticket: JobTicket | None = None
-    """Whose job it is; None from older releases."""
+    """Whose job it is; None stands for the leader's own."""
     plain_results: bool = False
     heartbeat_s: float = 0.0
     """The leader needs no more frequent heartbeats than this; 0 for the default."""
@@ -206,7 +206,7 @@ class TaskResults(msgspec.Struct, frozen=True, array_like=True, tag=14):
         blobs: that the values refer to; the sender has them.
         number: counts these messages of a step from 1, if they are retained until `ResultsDurable`.
         told: characters at the start of `outputs` that were sent as `PrintedLines`, by item number.
-        warnings: by item number. `outputs` ends with the same as text, for leaders of older releases.
+        warnings: by item number.
         files: the batch of `files.access_log` entries of these tasks; empty if they used no files.
     """
 

@@ -6,8 +6,7 @@ higher term wins: the other steps down and hands over records only it has. A fin
 all standbys have the full log.
 
 `TRANSITIONS` defines the whole machine. An `OwnEvent` comes from local code, so an unexpected one raises
-`IllegalTransitionError`. A `PeerEvent` comes from another peer, so an unexpected one is ignored: messages race, and
-members run different versions.
+`IllegalTransitionError`. A `PeerEvent` comes from another peer, so an unexpected one is ignored: messages race.
 """
 
 import enum

@@ -241,7 +241,13 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     builds: dict[str, str] | None = None
     """The builds of its `software`."""
     full_access: bool = False
-    """See `JobTicket`. An earlier release ignores it, which only takes rights away."""
+    """See `JobTicket`."""
+
+    def __post_init__(self) -> None:
+        # Stored jobs may list features of their records, such as `meshwit-delivery`. No module can have such a name.
+        if self.software:
+            packages = {name: version for name, version in self.software.items() if not name.startswith("meshwit-")}
+            msgspec.structs.force_setattr(self, "software", packages)
 
     def configure(self, script: CompiledScript) -> CompiledScript:
         """The job's compiled script, set up to issue the same commands under every leader."""

@@ -1,7 +1,6 @@
 """Stream the output of long-running tasks to their leaders. Core.
 
-A task's result still contains all its output, for failure reports and leaders on older releases, and records how
-much was sent early.
+A task's result still contains all its output, for failure reports, and records how much was sent early.
 """
 
 from collections.abc import Callable, Sequence

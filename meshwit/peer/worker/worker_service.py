@@ -16,7 +16,6 @@ from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.environments.descriptions import BUILT_PYTHON_VARIABLE, BuiltPython
 from meshwit.events import Lane
 from meshwit.lazy import lazy_module
-from meshwit.model.activity_warnings import as_output
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
 from meshwit.model.sizes import rough_size
@@ -713,8 +712,6 @@ class WorkerService:
             outputs, reported = self._early.ended(
                 self._step_of.get(results.batch_id, 0), results.worker, results.outputs
             )
-            for item, warnings in results.warnings.items():
-                outputs[item] = outputs.get(item, "") + as_output(warnings)
             message = TaskResults(
                 step=0,
                 items=span(results.numbers),

@@ -39,8 +39,7 @@ def find_colour_config(version: tuple[int, ...], project: Project | None) -> tup
 
 def _resolve(name: str) -> tuple[str, list[Path]] | None:
     if name.startswith(_BUILT_IN):
-        # The slash makes older peers, which expect a relative path, refuse the scene instead of using other colours.
-        return f"/{name}", []
+        return f"/{name}", []  # the slash distinguishes it from a path in the archive
     config = Path(os.path.abspath(name))
     return (archive_path(config), _with_tables(config)) if config.is_file() else None
 

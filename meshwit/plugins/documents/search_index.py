@@ -56,7 +56,7 @@ def search(file: Path, path: str, words: str, limit: int, *, syntax: bool) -> li
     if limit < 1:
         raise ValueError(f"`limit` must be at least 1, not {limit}")
     query = plain_letters(words) if syntax else _quote_words(plain_letters(words))
-    if not syntax and query and query != _quote_words(words):  # earlier releases stored ligatures as they were
+    if not syntax and query and query != _quote_words(words):  # a stored index may hold ligatures
         query = f"({query}) OR ({_quote_words(words)})"
     with _open_index(file, path, "rw") as index:  # may have to roll back an interrupted write
         try:

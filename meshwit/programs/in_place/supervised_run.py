@@ -1,7 +1,7 @@
 """The worker's side of a run in place.
 
-Without a supervisor, one program runs at a time. The job of an earlier release has none, and that of a request may have
-ended with its leader while the request waited.
+Without a supervisor, one program runs at a time. That of a request may have ended with its leader while the
+request waited.
 """
 
 import contextlib

@@ -45,7 +45,7 @@ class CallerTools:
     """The tools that a job's commands mean, which are those of its caller's system.
 
     Args:
-        name: that system's value of `os`; empty for a caller of an earlier release, which does not say.
+        name: that system's value of `os`; empty if a stored job does not say.
         has_program: whether a program is installed there.
 
     Attributes:

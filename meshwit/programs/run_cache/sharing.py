@@ -78,7 +78,7 @@ class SharedEntries:
             self._silent.add(device)
 
     def _ask(self, query: CacheQuery, timeout_s: float, names: Sequence[str] = ()) -> Iterator[RunReply]:
-        request = pack(RunRequest(command=b"", cache_query=query), (), self._store)  # earlier releases do nothing
+        request = pack(RunRequest(command=b"", cache_query=query), (), self._store)
         for packed in self._devices.ask_own_devices(request, timeout_s, names):
             with contextlib.suppress(ValueError):
                 yield unpack(packed, RunReply)

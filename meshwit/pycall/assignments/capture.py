@@ -16,7 +16,7 @@ from types import FunctionType
 from typing import Any, Final, NamedTuple
 
 from meshwit.pycall.assignments.locating import PackageLocation, identify_global, locate
-from meshwit.pycall.assignments.places import ABSENT, CONTENTS, AssignedPlace, Route, SentAssignment, replay_at_once
+from meshwit.pycall.assignments.places import ABSENT, CONTENTS, REPLAY, AssignedPlace, Route, SentAssignment
 from meshwit.pycall.assignments.replay import AssignmentReplay
 from meshwit.pycall.assignments.targets import MAIN, NamePath, Target, find_targets
 from meshwit.pycall.pickling.by_value import SENT_FUNCTIONS, copy_function, dumps_by_value
@@ -25,7 +25,6 @@ from meshwit.pycall.pickling.function_globals import DeferredCall
 from meshwit.pycall.pickling.imported_objects import find_export, is_main_function
 from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.pycall.pickling.main_source import list_imported_names, list_main_sources
-from meshwit.pycall.source_calls import send_as_source
 
 VALUE_BYTES_MAX: Final = 256 * 1024
 """Values are pickled for each call, to see whether they have changed. A higher limit would slow down short calls."""
@@ -112,8 +111,6 @@ class MainAssignments:
     def pack(self, calls: bytes, own: Container[str]) -> tuple[bytes, bytes]:
         """Return the `calls` and `private_assignments` of a `CallerContext`.
 
-        Peers of earlier releases drop a new field, but pass on and run these calls.
-
         Args:
             calls: those for the settings of the process.
             own: the names of the caller's own modules.
@@ -165,7 +162,7 @@ def _add_call(
 ) -> tuple[bytes, bytes]:
     if not assignments:
         return calls, b""
-    call = "builtins", "exec", send_as_source(replay_at_once, assignments, loaded), dict[str, Any]()
+    call = REPLAY, "", (assignments, loaded), dict[str, Any]()
     others = DeferredCall(pickle.loads, (calls,)) if calls else []
     return pickle.dumps(DeferredCall(operator.add, (others, [call]))), pickle.dumps(private) if private else b""
 

@@ -1,15 +1,8 @@
-"""Reads and writes the place that a path leads to, such as `mp.dps` in the module `mpmath`.
-
-This module imports only the standard library, since its source is also sent to workers of earlier releases.
-Later workers recognize that call by the name of this module, which must therefore stay.
-"""
+"""Reads and writes the place that a path leads to, such as `mp.dps` in the module `mpmath`."""
 
 import contextlib
-import importlib
-import importlib.util
-import pickle
 import sys
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 type Step = str | tuple[Any] | None
@@ -24,7 +17,9 @@ The value is empty if it was deleted, and None if it is in `CallerContext.privat
 CONTENTS: Final = None
 """As the last step: all items of a list, dict or set, which are replaced in place."""
 ABSENT: Final = object()
-WITHHELD: Final = "only your own devices with the current release get values other than numbers"
+REPLAY: Final = "replay assignments"
+"""Stands for the module in the entry of `CallerContext.calls` whose arguments are the assignments."""
+WITHHELD: Final = "only your own devices get values other than numbers"
 
 
 def read_step(owner: Any, step: Step) -> Any:
@@ -74,17 +69,3 @@ class AssignedPlace:
 def report_loss(path: str, reason: object) -> None:
     """Tell the caller that this process lacks one of its assignments."""
     print(f"the program sets {path}, which is not repeated here: {reason}", file=sys.stderr)
-
-
-def replay_at_once(assignments: Iterable[SentAssignment], _loaded: Sequence[str]) -> None:
-    """Import the packages and set the values. Only workers up to version 0.1.3 do this, instead of `replay`."""
-    for path, [(module, steps), *_], data, _position in assignments:
-        try:
-            if data is None:
-                report_loss(path, WITHHELD)
-            elif importlib.util.find_spec(module.partition(".")[0]):
-                place = AssignedPlace(importlib.import_module(module), steps)
-                if data or place.read() is not ABSENT:
-                    place.write(pickle.loads(data) if data else ABSENT)
-        except Exception as reason:  # pickle and setters can raise anything
-            report_loss(path, reason)

@@ -10,7 +10,6 @@ from typing import Final, NamedTuple
 from meshwit.pycall.pickling.function_globals import DeferredCall
 from meshwit.pycall.pickling.main_import import IMPORTED_MAIN, import_main
 from meshwit.pycall.pickling.main_source import is_main_guard, parse_source, read_main_text
-from meshwit.pycall.source_calls import send_as_source
 
 _GUARD: Final = 'put the code that starts the work under `if __name__ == "__main__":`'
 
@@ -38,8 +37,7 @@ def describe_main_file() -> MainFile:
     if (names := _list_imported_globals(source)) is None:
         file = main.get("__file__") or "the program"
         raise ValueError(f"with import_main, each worker process would run all of {file} again: {_GUARD}")
-    call = send_as_source(import_main, source, main.get("__file__"), main.get("__package__"))
-    return MainFile(names, DeferredCall(exec, call))
+    return MainFile(names, DeferredCall(import_main, (source, main.get("__file__"), main.get("__package__"))))
 
 
 def refuse_during_main_import() -> None:

@@ -1,7 +1,7 @@
 """Passes the large arrays of pickled calls between processes with one copy, into shared memory.
 
-The codec decodes `bytes` as a copy but an array as a view, so these buffers travel as arrays of bytes, which all
-releases accept. The recipient maps them copy-on-write: it may modify them, and nobody else sees that.
+The codec decodes `bytes` as a copy but an array as a view, so these buffers travel as arrays of bytes.
+The recipient maps them copy-on-write: it may modify them, and nobody else sees that.
 """
 
 import os

@@ -137,7 +137,7 @@ def pickled_reason(reason: BaseException) -> tuple[bytes, list[memoryview]]:
 
 
 class _AsTaskError:
-    """Is unpickled as a `TaskError` with a cause, by every release. A bare `SystemExit` would end the caller."""
+    """Is unpickled as a `TaskError` with a cause. A bare `SystemExit` would end the caller."""
 
     def __init__(self, cause: object, message: str) -> None:
         self._cause = cause

@@ -1,7 +1,7 @@
 """Completes cloudpickle's form of a class that is pickled by value.
 
 cloudpickle creates an empty class and then sets its attributes. That loses what only takes effect at creation, the
-state of enum members, and deferred annotations. Older peers can load all that is added here, or ignore it.
+state of enum members, and deferred annotations.
 """
 
 import sys

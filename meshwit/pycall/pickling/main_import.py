@@ -1,7 +1,4 @@
-"""Imports the caller's main file in a worker process, under the name that `multiprocessing` gives it.
-
-This module imports only the standard library, since its source is sent to the workers; see `source_calls`.
-"""
+"""Imports the caller's main file in a worker process, under the name that `multiprocessing` gives it."""
 
 import importlib
 import importlib.util

@@ -8,8 +8,6 @@ from collections.abc import Mapping
 from functools import lru_cache
 from importlib import metadata
 
-from meshwit.version import JOB_PROTOCOL
-
 _PACKAGES = ("site-packages", "dist-packages")
 
 
@@ -27,10 +25,8 @@ def loaded_packages() -> dict[str, str]:
 
 def version_of(name: str, module: object) -> str:
     """The version of a top-level module; empty if it is unknown, or the module is not installed."""
-    if not is_installed_module(module):
+    if name == "meshwit" or not is_installed_module(module):  # peers compare their protocols instead
         return ""
-    if name == "meshwit":  # all its releases work together, whatever their versions
-        return JOB_PROTOCOL
     version = vars(module).get("__version__")
     return str(version) if isinstance(version, str) else _recorded_version(name)  # torch has a subclass
 

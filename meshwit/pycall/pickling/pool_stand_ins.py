@@ -19,10 +19,7 @@ _POOL_CLASSES: Final = (
 
 
 def reduce_pool(value: object) -> tuple[Any, ...] | None:
-    """Return how to pickle a pool, or one of its methods; None for any other value.
-
-    The stand-in needs only the standard library, so peers of every release can load it.
-    """
+    """Return how to pickle a pool, or one of its methods; None for any other value."""
     is_method = type(value) is MethodType
     kind: type = type(value.__self__) if type(value) is MethodType else type(value)
     if not _is_pool(kind):

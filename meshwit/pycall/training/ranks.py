@@ -119,8 +119,7 @@ def _exchange(sync: FolderSync, ranks: RankSet, actions: bytes) -> None:
     if barrier_hook.SEND in actions:
         sync.send(_files_being_written)
     if barrier_hook.RECEIVE in actions and ranks.since_ns:
-        with contextlib.suppress(ValueError):  # an older peer does not list its folder
-            sync.receive(ranks.since_ns, _files_being_written)
+        sync.receive(ranks.since_ns, _files_being_written)
 
 
 def _prepare_code(ranks: RankSet, folder: Path, scratch: Path, port: int | None) -> dict[str, str]:

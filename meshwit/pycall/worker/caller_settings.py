@@ -13,11 +13,10 @@ from types import ModuleType
 from typing import Any, Final
 
 from meshwit.lazy import is_installed
-from meshwit.pycall.assignments.places import replay_at_once
+from meshwit.pycall.assignments.places import REPLAY
 from meshwit.pycall.assignments.replay import AssignmentReplay
 from meshwit.pycall.pickling.by_value import FUNCTIONS
 from meshwit.pycall.pickling.main_import import IMPORTED_MAIN
-from meshwit.pycall.source_calls import read_arguments
 from meshwit.pycall.worker.import_watch import ImportWatch
 
 EXECUTORS_MAX: Final = 256
@@ -74,14 +73,16 @@ class CallerSettings:
         self._replay.take(assignments, modules, private, is_fresh=former != self._last_executor)
 
     def _set_up_process(self, calls: bytes, resets: bytes) -> tuple[Any, ...]:
-        """Make the calls, except that of `replay_at_once`, whose arguments are returned."""
+        """Make the calls, except `REPLAY`, whose arguments are returned."""
         replayed: tuple[Any, ...] = (), ()
         former, self._resets = self._resets, pickle.loads(resets) if resets else {}
         undone = [call for setting, call in former.items() if setting not in self._resets]
         for module, setter, arguments, named in [*undone, *(pickle.loads(calls) if calls else ())]:
             package = module.partition(".")[0]
-            if found := read_arguments(arguments, replay_at_once):
-                replayed = found
+            if module == REPLAY:
+                replayed = arguments
+            elif (module, setter) == ("builtins", "exec"):  # a stored map may have them among the globals of a script
+                replayed = arguments[1]["arguments"]
             elif package in sys.modules or is_installed(package):  # otherwise no call can use it here
                 getattr(importlib.import_module(module), setter)(*arguments, **named)
         return replayed

@@ -5,10 +5,7 @@ from typing import Any
 
 
 def bind_chunks(function: Callable[..., Any]) -> Callable[[list[tuple[Any, ...]]], list[Any]]:
-    """Return a function that takes the arguments of several calls.
-
-    A closure is sent by value, so that peers of earlier releases can run it too.
-    """
+    """Return a function that takes the arguments of several calls."""
 
     def run_chunk(calls: list[tuple[Any, ...]]) -> list[Any]:
         return [function(*arguments) for arguments in calls]

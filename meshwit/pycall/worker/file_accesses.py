@@ -211,7 +211,7 @@ class FileAccesses:
                 mirror.prefetch(list(map(os.fsencode, names)))
 
     def locate(self, path: str, folder: UserFolder, relative: str) -> list[Location]:
-        """Ask for a path outside the folder; an older peer gives no answer."""
+        """Ask for a path outside the folder; there is no answer while the caller is away."""
         assert self.access is not None
         with self._lock, contextlib.suppress(OSError, ValueError):
             return self.access.ask(Locate(os.fsencode(path), folder, os.fsencode(relative))).locations

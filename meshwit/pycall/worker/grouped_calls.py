@@ -61,10 +61,7 @@ class GroupOutcome(NamedTuple):
 
 
 class SeparateCode:
-    """Stands for the `code` of a group, if that is a blob beside its pickle.
-
-    An earlier release would pass the whole group to that function. It lacks this class, so the task fails there.
-    """
+    """Stands for the `code` of a group, if that is a blob beside its pickle."""
 
 
 def call_all(function: Callable[..., Any], code: bytes | Blob | None, calls: Iterable[Any], first: int) -> GroupOutcome:

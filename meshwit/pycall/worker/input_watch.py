@@ -67,7 +67,7 @@ class InputWatch:
         self._modules = str(scratch / MODULES)
         self._folder = self._main_file = ""
         self._ledger, self._view = InputLedger(uuid.uuid4().hex[:16]), ViewedCalls.current
-        self._is_active = self._has_called = self._is_served = self._compares_code = False
+        self._is_active = self._has_called = self._is_served = False
         self._reports: CallReports | None = None
         self._busy: set[int] = set()
         self._sources: Mapping[str, bytes] = {}
@@ -93,7 +93,7 @@ class InputWatch:
             if ForeignFiles.current is not None:  # its copy moves if the caller changes its folder
                 self._folder = os.path.join(os.getcwd(), "")
             return
-        self._main_file, self._compares_code = os.fsdecode(calling["main_file"]), calling["compares_code"]
+        self._main_file = os.fsdecode(calling["main_file"])
         self._code_files.add(self._main_file)
         if calling["folder"] and calling["report"]:
             self._reports = CallReports(calling["report"], lambda: self._is_active)
@@ -305,9 +305,6 @@ class InputWatch:
         if not path or path in self._executed or not os.path.isfile(path):
             return
         self._executed.add(path)
-        if not self._compares_code:
-            self._note_read(InputKind.CONTENT, path)
-            return
         self._code_files |= {path, os.path.realpath(path)}
         names = (name for name in self._sources if getattr(sys.modules.get(name), "__file__", None) == path)
         name = next(names, None)

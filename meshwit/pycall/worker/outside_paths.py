@@ -165,9 +165,7 @@ class OutsidePaths:
                 return False
             if not parts or any(location.missing < len(parts) for location in there):
                 return True
-        elif self._caller_temporary == _queries.locate(self._temporary[0]).identity or (
-            exists_here and not self._caller_temporary  # an older caller
-        ):
+        elif self._caller_temporary == _queries.locate(self._temporary[0]).identity:
             return False
         elif not (use.creates and len(parts) == 1):
             return True

@@ -417,7 +417,3 @@ def main(descriptor: int) -> None:
     """Obey the process at the other end of a socket."""
     os.set_inheritable(descriptor, False)
     ViewLauncher(socket.socket(fileno=descriptor)).serve()
-
-
-if __name__ == "__main__":  # as the processes of version 0.1.3 start it, which may run on after an upgrade
-    main(int(sys.argv[1]))

@@ -51,7 +51,7 @@ class CallerTraits(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         top_names: the entries of its root folder, by which absolute paths are recognised.
-        system: the value of `os` in requirements; empty up to version 0.1.3.
+        system: the value of `os` in requirements; a stored manifest may lack it.
         ignores_case: the disk of the job's folder finds a name in any letter case.
     """
 

@@ -73,7 +73,7 @@ class _Unfinished(msgspec.Struct, frozen=True):
 
 
 def list_journals() -> list[FolderJournal]:
-    """Return this user's journals, except those of later releases."""
+    """Return this user's journals, except those of newer formats."""
     found = []
     for undo_folder in list_undo_folders():
         for header in undo_folder.glob("*/job"):
@@ -127,7 +127,7 @@ class FolderJournal:
 
     @classmethod
     def open(cls, path: Path) -> FolderJournal:
-        """Return an existing journal; see `has_header`. Raises ValueError if it is of a later release."""
+        """Return an existing journal; see `has_header`. Raises ValueError if it has a newer format."""
         try:
             header = msgspec.msgpack.decode((path / "job").read_bytes(), type=JournalHeader)
         except msgspec.MsgspecError, UnicodeDecodeError:
@@ -445,14 +445,14 @@ class FolderJournal:
     # --- recovery ----------------------------------------------------------------------------------------------------
 
     def settle_unmarked(self) -> None:
-        """Reverse the unfinished records that neither a note nor a marker names, as 0.1.2 left after a power cut."""
+        """Reverse the unfinished records that neither a note nor a marker names, in a journal without markers."""
         if not (any(self.file.read(phases=UNFINISHED_PHASES)) and self.has_folder):
             return
         with self.locked():
             for record in reversed(list(self.file.read(phases=UNFINISHED_PHASES))):
                 # As in an undo, the job log stays: other jobs may have written to it since.
                 with self._unfinished(record.offset, record.transaction.list_staged(), is_undo=True):
-                    if has_begun_placing(self.folder, record.transaction):  # that release did not sync its phases
+                    if has_begun_placing(self.folder, record.transaction):  # such a journal did not sync its phases
                         self._advance(record.offset, record.transaction, Phase.PLACING)
 
     def _settle_noted(self, unfinished: _Unfinished) -> dict[bytes, str]:

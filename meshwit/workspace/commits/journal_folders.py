@@ -36,7 +36,7 @@ def undo_folder() -> Path:
 
 
 def list_undo_folders() -> list[Path]:
-    """Return all folders that may hold journals. The deliveries of 0.1.2 kept theirs in the home."""
+    """Return all folders that may hold journals. Those of stored deliveries may be in the home."""
     folders = undo_folder(), _choose_by_variables(), default_folder() / "undo"
     return list({os.path.realpath(folder): folder for folder in folders}.values())
 

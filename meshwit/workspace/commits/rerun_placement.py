@@ -223,8 +223,6 @@ class RepeatPolicy:
             if is_new:
                 return course.place if self._may_send(discard.paths) else max(course.place, RunPlace.HOME)
             return RunPlace.IN_PLACE
-        if course.place is not RunPlace.ANYWHERE and self.has_home:  # the caller's peer is of an older release
-            return RunPlace.IN_PLACE
         if is_new and attempt.is_trusted and self._may_send(discard.paths):
             return RunPlace.ANYWHERE
         return RunPlace.IN_PLACE if reason in (DiscardReason.SPECIAL, DiscardReason.LOCKED) else RunPlace.HOME

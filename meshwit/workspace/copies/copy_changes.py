@@ -363,7 +363,7 @@ class ChangeFinder:
             if source in (None, path) and is_same_time and mode == known.entry.mode:
                 return None
             if source:
-                content = None if self._recording else packer.file(file, status.st_size)  # for earlier releases
+                content = None if self._recording else packer.file(file, status.st_size)  # if moves are not understood
                 entry = PathEntry(EntryKind.FILE, content, mode, modified_ns=known.entry.modified_ns, source=source)
                 return entry if is_same_time else self._add_time(entry, status)
         may_be_extended = before and before.stamp[0] == status.st_mode and (source == path or not self._recording)

@@ -29,7 +29,7 @@ _REPOSITORIES: Final = (b".git", b".hg", b".svn")
 Lineage = list[tuple[bytes, list[bytes]]]
 """From the root to the folder: the name of each step, and the other names beside it.
 
-For other devices, a folder is listed a second time with a final `/`. Earlier releases skip that as an invalid name.
+For other devices, a folder is listed a second time with a final `/`.
 """
 
 

@@ -6,7 +6,6 @@ from typing import Final
 
 import msgspec
 
-from meshwit.files.program_control import ATTACHED_PROGRAMS
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 from meshwit.workspace.paths import is_within
@@ -19,14 +18,6 @@ OBSTACLE: Final = "file_view.obstacle"
 UNGUARDED: Final = "file_view.unguarded"
 """A capability that says why the views of a device do not notice connections to `localhost`."""
 UNGUARDED_NOTE: Final = "gives tasks its own localhost instead of yours; `meshwit doctor` says why"
-LOCAL_PATHS: Final = "paths.local"
-"""The capability of a peer that runs a job with local paths only if its device has them."""
-LIVE_PATHS: Final = "paths.live"
-"""The capability of a peer whose views send live files, and that applies those of other peers."""
-OUTSIDE_PATHS: Final = "paths.outside"
-"""The capability of a peer whose copies can hold paths outside the job's folder."""
-MAP_FILES: Final = "maps.files"
-"""The capability of a peer that can lead a named map with a view, or with a folder that was sent ahead."""
 SWITCH_VARIABLE: Final = "MESHWIT_FILE_VIEW"
 """`off` for a peer makes its device use copies; for a command, its job."""
 RECALL_VARIABLE: Final = "MESHWIT_FILE_VIEW_RECALL"
@@ -83,15 +74,12 @@ def is_wanted(variables: Mapping[str, str]) -> bool:
 
 
 def view_capabilities() -> dict[str, object]:
-    """Return this device's capabilities for files. The first call takes some hundredths of a second."""
-    portable: dict[str, object] = dict.fromkeys(
-        (LOCAL_PATHS, LIVE_PATHS, OUTSIDE_PATHS, MAP_FILES, ATTACHED_PROGRAMS), True
-    )
+    """Return this device's capabilities for views. The first call takes some hundredths of a second."""
     if SYSTEM.name != "linux":
-        return portable
+        return {}
     obstacle, why_unguarded = _launching.probe_views() if is_wanted(os.environ) else (TURNED_OFF, "")
     reasons = {OBSTACLE: obstacle, UNGUARDED: why_unguarded}
-    return portable | {FILE_VIEW: not obstacle} | {name: reason for name, reason in reasons.items() if reason}
+    return {FILE_VIEW: not obstacle} | {name: reason for name, reason in reasons.items() if reason}
 
 
 def require_view(arch: str) -> str:
@@ -102,17 +90,15 @@ def require_view(arch: str) -> str:
 def require_local_paths(paths: Sequence[bytes]) -> str:
     """The requirement for a job with these local paths, if any. Devices check for themselves whether they have them."""
     is_here = all(map(os.path.exists, paths))
-    return f"mine and {LOCAL_PATHS}{'' if is_here else ' and not home'}" if paths else ""
+    return ("mine" if is_here else "mine and not home") if paths else ""
 
 
-def require_live_paths(terms: ViewTerms | None, leader: Mapping[str, object]) -> str:
-    """Return the requirement for tasks with live paths, given the capabilities of the caller's peer.
+def require_live_paths(terms: ViewTerms | None) -> str:
+    """Return the requirement for tasks with live paths.
 
     Only a view can send files while a task runs. On the caller's device, a task without one works in place.
     """
-    if LIVE_PATHS not in leader:
-        raise ValueError("live paths need a newer peer than the one that is running: meshwit down; meshwit up")
-    return f"home or ({require_view(terms.arch)} and {LIVE_PATHS})" if terms else "home"
+    return f"home or ({require_view(terms.arch)})" if terms else "home"
 
 
 def resolve_local_paths(paths: Iterable[str | os.PathLike[str]]) -> tuple[bytes, ...]:

@@ -19,7 +19,6 @@ import mmap
 import os
 import socket
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -36,11 +35,10 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.files.debug_log import DEBUG_VARIABLE
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
-from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.mounting import launcher
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths
 from meshwit.system.mounting.forked_launcher import DEVICE_ROOT
-from meshwit.system.mounting.launcher_client import LauncherLink, build_command
+from meshwit.system.mounting.launcher_client import LauncherLink
 from meshwit.workspace.ahead.run_traces import RUN_ENDED
 from meshwit.workspace.credentials import list_stores, locate_own_store, map_local_paths
 from meshwit.workspace.entries import ContentPacker, Entries
@@ -108,7 +106,7 @@ class _CallServer:
         source = self._source = _choose_source(python, self._link)
         self._queue, self._single_calls = CommitQueue(self._link.ask), 0
         self._remote = source if isinstance(source, RemoteFiles) else None
-        self._may_group = profile.takes_groups and not (python.is_training or python.live_paths)
+        self._may_group = not (python.is_training or python.live_paths)
         self._is_in_batch = False
         if self._remote is not None:
             self._remote.commit_earlier = self._queue.commit
@@ -342,32 +340,3 @@ def _serve_commands(server: _CallServer, channel: socket.socket) -> None:
     with channel, contextlib.suppress(ConnectionError):
         while True:
             launcher.send_message(channel, server.handle_command(launcher.receive_message(channel)[0]))
-
-
-def main() -> None:
-    """Start a worker process for a peer up to version 0.1.3, which may run on after an upgrade.
-
-    Its arguments are the lifeline, and a file with the `ViewedPython`. This process becomes the launcher.
-    """
-    python = msgspec.msgpack.decode((file := Path(sys.argv[2])).read_bytes(), type=ViewedPython)
-    file.unlink()
-    (for_launcher, launchers_end), (for_worker, workers_end) = socket.socketpair(), socket.socketpair()
-    with tempfile.TemporaryFile(dir=file.parent) as shared:
-        os.ftruncate(flag := os.dup(shared.fileno()), 1)
-    order = ViewOrder(python, os.getpid(), (int(sys.argv[1]), workers_end.fileno(), flag))
-    if child := os.fork():
-        os.waitpid(child, 0)
-        for descriptor in (launchers_end.fileno(), workers_end.fileno(), flag):
-            os.set_inheritable(descriptor, True)
-        os.execv((command := build_command(launchers_end.fileno()))[0], command)
-    if os.fork():  # a task that waits for its children must not find the server
-        os._exit(0)
-    launchers_end.close()
-    workers_end.close()
-    for descriptor in (0, 1):  # the server outlives the worker process, and must not keep the pool's pipes open
-        os.dup2(open_descriptor(os.devnull, os.O_RDWR), descriptor)
-    _serve(order, for_launcher, for_worker, flag)
-
-
-if __name__ == "__main__":
-    main()

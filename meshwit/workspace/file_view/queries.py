@@ -65,9 +65,7 @@ class CallerProfile(msgspec.Struct, frozen=True):
         instruction_sets: of its processor, which its programs may rely on.
         account_files: the contents that these files have on other devices; see `complete_account_files`.
         ports: those on which its device listened, for the time when it cannot be asked. None if they are unknown.
-        roots: None if the caller is of a release that takes all paths for data.
-        fetches_transient: its peer accepts the blobs of `transient_contents`, which earlier releases reject.
-        takes_groups: its peer answers `CommitGroup`, and accepts transient blobs from calls too.
+        roots: a stored profile may have none, and then all paths are data.
     """
 
     device: str
@@ -81,8 +79,6 @@ class CallerProfile(msgspec.Struct, frozen=True):
     account_files: dict[bytes, bytes] = {}
     ports: frozenset[int] | None = None
     roots: PathRoots | None = None
-    fetches_transient: bool = False
-    takes_groups: bool = False
 
 
 class DescribeCaller(msgspec.Struct, frozen=True, tag=0):
@@ -101,7 +97,6 @@ class ExaminePaths(msgspec.Struct, frozen=True, tag=1):
     """Asks for the status of paths, and of all entries of `folder` unless it has more than `entries_max`.
 
     Attributes:
-        reserves_slot: is ignored. Earlier releases set it after an answer with `is_home_idle`.
         expected: those of the `paths` that are the own files of the batch's tasks; see `path_forecast`.
         wants_contents: the answer should bring the small ones of those that will be read.
     """
@@ -109,7 +104,6 @@ class ExaminePaths(msgspec.Struct, frozen=True, tag=1):
     paths: list[bytes]
     folder: bytes = b""
     entries_max: int = 0
-    reserves_slot: bool = False
     expected: dict[bytes, ExpectedUse] = {}
     wants_contents: bool = False
 
@@ -162,7 +156,7 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
     has_raised: bool = False
     locked: list[bytes] = []
     patched: list[bytes] = []
-    is_interim: bool = msgspec.field(default=False, name="is_live")  # as earlier releases call it
+    is_interim: bool = False
     possible_lock: bytes = b""
     seconds: float = 0.0
     append_id: bytes = b""
@@ -187,7 +181,7 @@ class CheckPort(msgspec.Struct, frozen=True, tag=8):
 
 
 class ReadInBulk(msgspec.Struct, frozen=True, tag=9):
-    """Asks for runs of consecutive blocks, as far as they can be read; see `ViewAnswer.has_bulk_reads`.
+    """Asks for runs of consecutive blocks, as far as they can be read.
 
     Attributes:
         avoided: the devices to which the leader should not refer.
@@ -257,10 +251,8 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
         statuses: None for an absent path, or an errno.
         is_complete: they include all entries of the folder.
         suggested: blocks that this device will probably need.
-        is_home_idle: is ignored. Earlier releases set it to let a worker give a task back by itself.
-        wants_stalls: the leader answers `ReportStall`, which earlier releases do not know.
+        wants_stalls: the leader may recall a task after a `ReportStall`.
         was_queued: it had to wait behind blocks that were on their way to this device.
-        has_bulk_reads: the leader answers `ReadInBulk`, which earlier releases do not know.
         contents, referrals: the runs of a bulk read with their bytes, and the other runs by the device that holds them.
         is_compressed: each of the `contents` is a Zstandard frame.
         folders: further folders of software, all of whose entries are among the `statuses`.
@@ -275,10 +267,8 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     names: FolderNames | None = None
     data: bytes = b""
     suggested: list[FileBlocks] = []
-    is_home_idle: bool = False
     wants_stalls: bool = False
     was_queued: bool = False
-    has_bulk_reads: bool = False
     contents: list[tuple[FileBlocks, bytes]] = []
     is_compressed: bool = False
     referrals: dict[str, list[FileBlocks]] = {}

@@ -17,8 +17,6 @@ def explain_copying(capabilities: Mapping[str, object], arch: object) -> str:
     """Return why an owner's device uses copies for a Linux caller of this architecture; empty if it uses a view."""
     if capabilities.get("os", "linux") != "linux":
         return "views need Linux"
-    if FILE_VIEW not in capabilities:
-        return "its meshwit is older"
-    if capabilities[FILE_VIEW] is not True:
+    if capabilities.get(FILE_VIEW) is not True:
         return str(capabilities.get(OBSTACLE, "it cannot mount a view"))
     return "" if capabilities.get("arch") == arch else f"its processor is {capabilities.get('arch')}"

@@ -333,7 +333,7 @@ def test_oversized_parameters_are_refused_before_sending(jobs, tmp_path, monkeyp
 
 def test_a_peer_that_leads_no_jobs_says_so(jobs, tmp_path):
     with ServedJobs(tmp_path, None) as served:
-        with pytest.raises(OtherVersionError):
+        with pytest.raises(PeerError):
             start_job(served.client, make_request(jobs), jobs.codec)
         with pytest.raises(OtherVersionError):
             served.client.jobs()

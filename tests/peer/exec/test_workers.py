@@ -1,7 +1,6 @@
 """Worker processes as they are: real ones, that die, hang, print and hoard."""
 
 import asyncio
-import json
 import os
 import signal
 import subprocess
@@ -17,8 +16,7 @@ from meshwit.codec import Codec
 from meshwit.files.blob_store import BlobStore
 from meshwit.peer.exec import process_start
 from meshwit.peer.exec.batches import EncodedItems, TaskBatch
-from meshwit.peer.exec.frames import PREFIX
-from meshwit.peer.exec.messages import TaskFailure, read_from_worker
+from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.exec.pool_state import Recalling
 from tests.portability import needs_posix
 
@@ -540,34 +538,6 @@ def test_processes_started_early_end_with_their_parent(tmp_path):
     pids = [int(pid) for pid in done.stdout.split()]
     assert len(pids) == 2
     wait_until(lambda: not any(map(alive, pids)), "all have ended")
-
-
-def test_first_release_peer_starts_current_workers(tmp_path):
-    """It runs on after an upgrade, and passes their configuration as argument."""
-    (tmp_path / "page").write_bytes(bytes(4096))
-    config = {
-        "loader": "activities:load",
-        "codec": "",
-        "codec_setup": None,
-        "path": [str(HERE), *sys.path],
-        "python_path": None,
-        "segments": str(tmp_path),
-        "segments_name": "w1",
-        "segments_bytes_max": 1 << 20,
-        "segments_count_max": 4,
-        "page": str(tmp_path / "page"),
-        "capture": str(tmp_path / "out"),
-    }
-    command = [sys.executable, "-m", "meshwit.peer.exec.worker_main", json.dumps(config)]
-    environment = {**os.environ, "PYTHONPATH": str(HERE.parents[2])}
-    with subprocess.Popen(
-        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment, start_new_session=True
-    ) as worker:
-        sizes = worker.stdout.read(PREFIX.size)
-        ready = read_from_worker(worker.stdout.read(PREFIX.unpack(sizes)[0]))
-        launched = [child.pid for child in psutil.Process(worker.pid).children()]  # by a venv's launcher on Windows
-        worker.stdin.close()
-    assert ready.pid in (launched if sys.platform == "win32" and launched else [worker.pid])
 
 
 def test_closing_with_tasks_running_leaves_nothing(tmp_path):

@@ -6,7 +6,7 @@ from meshwit.model.signed_records import RECORD_BYTES_MAX
 from meshwit.peer.control.peer_options import UpOptions
 from meshwit.peer.mesh.peer_records import MemberProfile, decode, encode
 from meshwit.peer.startup import member_profile
-from meshwit.version import JOB_PROTOCOL, __version__
+from meshwit.version import __version__
 
 
 def of_this_device(**options) -> MemberProfile:
@@ -33,7 +33,7 @@ def test_configured_slots():
 
 
 def test_built_in_controllers_have_package_version():
-    assert of_this_device().controllers["meshwit.plugins.grid:Grid"] == JOB_PROTOCOL
+    assert of_this_device().controllers["meshwit.plugins.grid:Grid"] == __version__
 
 
 def test_oversized_record_is_refused():

@@ -6,7 +6,6 @@ import time
 import pytest
 
 from meshwit.peer.control.peer_options import UpError
-from meshwit.peer.people.mesh_policy import DEVICE, DeviceRecord
 from meshwit.peer.trust.profile_store import Home
 from tests.peer.people.studio import OPTIONS, roles_at, second_device, studio
 
@@ -79,7 +78,7 @@ def test_a_token_outlives_the_removal_of_someone_who_joined_by_code(in_lab):
     in_lab(test)
 
 
-def test_a_removal_says_when_older_releases_leave_the_token_valid(in_lab):
+def test_a_removal_says_that_a_token_without_a_record_stays_valid(in_lab):
     def format_day(days: int) -> set[str]:
         """Midnight may pass during the test."""
         return {datetime.date.fromtimestamp(at + days * 86_400).isoformat() for at in (began, time.time())}
@@ -87,16 +86,8 @@ def test_a_removal_says_when_older_releases_leave_the_token_valid(in_lab):
     began = time.time()
 
     async def test(lab):
-        den, old = await studio(lab, old="member")
-        token = (await den.peer.invite("token", 48.0, role="member")).text
-        await join(lab, den, "ann", token)
-        await old.peer.parts.bulletin.publish(DEVICE, DeviceRecord(old.peer.parts.keeper.chain))  # as releases do
-        await lab.until(lambda: not den.peer.parts.policy.devices[old.id].revokes_tokens, "it counts as older")
-        said = await den.peer.parts.people.remove("ANN")
-        assert any(said.endswith(f"works until {day} unless you update meshwit on old") for day in format_day(2)), said
-
-        await old.down()
-        den.peer.parts.admissions.on_admitted = lambda _: None  # releases record nothing
+        (den,) = await studio(lab)
+        den.peer.parts.admissions.on_admitted = lambda _: None  # as in a home from before there were such records
         await join(lab, den, "bob", (await den.peer.invite("token", 48.0, role="member")).text)
         said = await den.peer.parts.people.remove("BOB")
         assert "it is not revoked" in said and said[-10:] in format_day(366)

@@ -81,5 +81,5 @@ def test_incompatible_software_cannot_resume_job(wanted, why):
 
 
 def test_steps_need_equal_versions_except_meshwit():
-    assert describe_mismatch(installed_software(OWNERS), {"meshwit": "0.5.3", "shapes": "1.4.0"}) == ""
+    assert describe_mismatch(installed_software(OWNERS), {"meshwit": "7.0", "shapes": "1.4.0"}) == ""
     assert describe_mismatch(installed_software(OWNERS), {"shapes": "1.0.0"}) == "has shapes 1.4.0, the job wants 1.0.0"

@@ -32,7 +32,7 @@ from meshwit.plugins import Controller, Int, String, activity, requires_memory
 from meshwit.plugins.registry import Registry
 from meshwit.plugins.special import Special
 from meshwit.plugins.variables import Variables
-from meshwit.version import JOB_PROTOCOL
+from meshwit.version import __version__
 
 GIB = 2**30
 
@@ -196,7 +196,7 @@ def test_runnable_activities_are_measured():
 def test_controllers_have_versions():
     assert set(controller_versions(REGISTRY)) == set(REGISTRY.controllers)
     own = REGISTRY.offer.activities["NewGuid"].controller
-    assert controller_versions(REGISTRY)[own] == JOB_PROTOCOL
+    assert controller_versions(REGISTRY)[own] == __version__
 
 
 def test_a_controller_has_the_version_of_its_distribution(monkeypatch):

@@ -20,7 +20,6 @@ from meshwit.peer.protocol.tasks import (
     WorkerProcessDied,
 )
 from meshwit.peer.sched.rate_model import RatePrior
-from meshwit.version import JOB_PROTOCOL
 from tests.patience import PATIENCE_S
 from tests.peer.worker.small_engines import Stage, Stranger, WatchedJob, small_mesh, until
 from tests.portability import IS_WINDOWS
@@ -327,9 +326,9 @@ async def refused(stage: Stage, task: object, **fields: object) -> str:
 
 def test_version_mismatch_is_refused(stage):
     """The leader's knowledge of what is installed here may be old."""
-    wanted = {"meshwit": "9.0.0", "nowhere": "1.0.0"}
+    wanted = {"meshwit": "9.0.0", "tests": "9.0.0", "nowhere": "1.0.0"}
     why = stage.run(refused(stage, called("Lab.Anything", (1, "Int")), software=wanted))
-    assert why == f"has meshwit {JOB_PROTOCOL}, the job wants 9.0.0 and has no nowhere"
+    assert why == "has no nowhere and has tests 0, the job wants 9.0.0"
 
 
 def test_step_declares_versions(stage, tmp_path):
@@ -347,7 +346,7 @@ def test_step_declares_versions(stage, tmp_path):
         await job.ends()
         return opening.software
 
-    assert stage.run(main()) == {"tests": JOB_PROTOCOL}
+    assert stage.run(main()) == {"tests": "0"}
 
 
 def test_well_behaved_stranger_is_served(stage):

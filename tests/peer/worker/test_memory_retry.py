@@ -6,7 +6,6 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from meshwit.files.program_control import ATTACHED_PROGRAMS
 from meshwit.model.ids import peer_id
 from meshwit.peer.engine import JobEngine, PeerSettings
 from tests.peer.worker.small_engines import SmallMesh, WatchedJob, registry, until
@@ -42,7 +41,6 @@ def test_a_killed_process_tree_moves_to_the_larger_device(tmp_path):
                 engine = JobEngine(registry(), settings, peer_id(name.encode()), name)
                 engines.append(await stack.enter_async_context(engine))
                 engine._pool.memory_max_bytes = engine.capabilities["memory"] = mib << 20
-                engine.capabilities[ATTACHED_PROGRAMS] = True  # as every peer offers; `local` requires it
             command = shlex.join(["python3", "-c", f"exec(bytes.fromhex('{code}'))"])
             job, mesh = WatchedJob(engines[0], JOB, command, str(shared), roots=(folder,)), SmallMesh(engines)
             await until(log.exists, "it runs at home")

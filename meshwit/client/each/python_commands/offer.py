@@ -12,7 +12,7 @@ import msgspec
 
 from meshwit.client.each.python_commands.calls import PythonCall, read_shebang
 from meshwit.environments.caller import describe_interpreter, editable_metadata, package_folders
-from meshwit.environments.descriptions import RUNS_PYTHON_COMMANDS, CallerPython, DeclaredNeeds, PythonCommand
+from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS, CallerPython, DeclaredNeeds, PythonCommand
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.programs.portability.git_tools import find_program
 from meshwit.pycall.caller_context import CallerContext
@@ -39,7 +39,7 @@ class PythonOffer:
         if (python := self._python) is None or python.command is None:
             return calling, installed
         if installed and any(call.spelled[0] == program for call in self._calls):
-            installed = f"{installed} or (mine and {RUNS_PYTHON_COMMANDS})"
+            installed = f"{installed} or (mine and {BUILDS_ENVIRONMENTS})"
         return msgspec.structs.replace(calling, python=python, modules=list(python.command.archives)), installed
 
     @cached_property

@@ -187,7 +187,7 @@ class BoardClient:
         try:
             message = _DECODER.decode(payload)
         except msgspec.MsgspecError, ValueError, RecursionError:
-            return  # perhaps a message of a later release
+            return
         self._handle(message)
 
     def _handle(self, message: FromBoard) -> None:

@@ -159,7 +159,7 @@ class BoardServer:
         try:
             request = msgspec.msgpack.decode(payload, type=BoardRequest)
         except msgspec.MsgspecError, ValueError, RecursionError:
-            return  # perhaps a message of a later release
+            return
         self.handle(link.peer, request)
 
     def handle(self, device: PeerId, request: BoardRequest) -> None:

@@ -190,7 +190,7 @@ class OutsideLinks:
         try:
             message = _DECODER.decode(payload)
         except msgspec.MsgspecError, ValueError, RecursionError:
-            return  # perhaps a message of a later release
+            return
         contact = self.linked[outsider_id(link.peer)]
         self.on_message(contact, message)
         contact.heard.set()

@@ -108,7 +108,7 @@ class Credit:
         try:
             receipt = msgspec.msgpack.decode(payload, type=Receipt)
         except msgspec.MsgspecError, ValueError, RecursionError:
-            return  # perhaps a message of a later release
+            return
         if (reply := self._ledger.receive(sender, receipt)) and sender.id in self._links:
             self._links[sender.id][1].send(Channel.CREDIT, msgspec.msgpack.encode(reply))
         self._saving.request()

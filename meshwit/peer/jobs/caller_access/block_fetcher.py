@@ -2,7 +2,7 @@
 
 Blocks are requested from the leader in bulk. It sends some, and names neighbours for the rest; see `block_holders`.
 An answer may come back incomplete for any reason. Only if a task still lacks a block afterwards is the leader asked for
-that block alone, and that answer carries the error for the task. Leaders of earlier releases know only this last way.
+that block alone, and that answer carries the error for the task.
 """
 
 import asyncio
@@ -61,7 +61,6 @@ class BlockDemand:
     queue: deque[Iterator[FileBlocks]] = field(default_factory=lambda: deque(maxlen=QUEUED_FILES_MAX))
     in_transit: int = 0
     in_transit_max: int = AHEAD_BYTES_MIN
-    has_bulk_reads: bool = False
     avoided: set[str] = field(default_factory=set)
     lacks_own_files: bool = True
 
@@ -109,7 +108,7 @@ class BlockFetcher:
         awaited = msgspec.structs.replace(file, blocks=file.blocks[: query.awaited])
         ahead = msgspec.structs.replace(file, blocks=file.blocks[query.awaited :])
         for run in self._split(demand, awaited):
-            self._start(demand, [run], in_bulk=demand.has_bulk_reads)
+            self._start(demand, [run], in_bulk=True)
         self.suggest(demand, [ahead])
         if failure := await self._await_transfers(demand.leader, [awaited]):
             return failure
@@ -158,14 +157,14 @@ class BlockFetcher:
     def _prefetch(self, demand: BlockDemand) -> None:
         while demand.queue and demand.in_transit < demand.in_transit_max:
             runs, room = list[FileBlocks](), demand.in_transit_max // BULK_READS_IN_TRANSIT
-            while demand.queue and room > 0 and len(runs) < (BULK_FILES_MAX if demand.has_bulk_reads else 1):
+            while demand.queue and room > 0 and len(runs) < BULK_FILES_MAX:
                 if (run := next(demand.queue[0], None)) is None:
                     demand.queue.popleft()
                 elif run not in runs:
                     runs.append(run)
                     room -= _count_bytes([run])
             if runs:
-                self._start(demand, runs, in_bulk=demand.has_bulk_reads)
+                self._start(demand, runs, in_bulk=True)
 
     def _start(self, demand: BlockDemand, runs: list[FileBlocks], *, in_bulk: bool) -> None:
         versions = (name_version(demand.leader, run.path, run.status) for run in runs)

@@ -120,9 +120,6 @@ class FolderService:
         job = self._leader.job_for_reading(request.step, peer) if self._is_own(peer) else None
         if not (job and job.calling and job.calling.folder):
             return FolderAnswer(refusal="the caller's folder is not available")
-        worker, system = self._leader.workers.get(peer), job.calling.system
-        if worker and system and not worker.follows(system.name):
-            return FolderAnswer(refusal="that device has another system, and needs a newer meshwit to follow yours")
         folder = job.folder_setup.folder if job.folder_setup else Path(job.calling.folder)
         if isinstance(query := _queries.decode(body), Locate):
             if job.calling.is_away:

@@ -70,7 +70,7 @@ class OutputFetcher:
         return ViewAnswer(data=await asyncio.to_thread(read_piece))
 
     async def fetch(self, peer: PeerId, name: str, size: int) -> bool:
-        """Put an output into this device's store. Returns False if that fails, as with a peer of an earlier release."""
+        """Put an output into this device's store. Returns False if that fails."""
         part = self._store.part_path(name)
         try:
             await asyncio.to_thread(_create, part)

@@ -126,10 +126,10 @@ class _ServedJob:
     def _caller(self) -> CallerProfile:
         caller = describe_caller(self._me, self.folder, self._variables, self.roots)
         if self.stand_in is None:
-            return msgspec.structs.replace(caller, fetches_transient=True, takes_groups=True)
+            return caller
         # Tasks keep the submitter's account and paths. Blocks are cached by device, and now come from this one.
         sent = msgspec.msgpack.decode(self.stand_in.profile, type=CallerProfile)
-        return msgspec.structs.replace(sent, device=self._me, variables=caller.variables, takes_groups=True)
+        return msgspec.structs.replace(sent, device=self._me, variables=caller.variables)
 
     def note_caller(self, packed: bytes) -> None:
         self._advisor.note_caller(unpack_loaded_files(packed))
@@ -220,7 +220,7 @@ class ServedViews:
                 answer = await asyncio.to_thread(served.answer, peer, query, is_remote=self._mesh.is_remote(peer))
         except ViewFaultError as error:
             return ViewAnswer(fault=error.fault)
-        return msgspec.structs.replace(answer, wants_stalls=served.may_recall, has_bulk_reads=True)
+        return msgspec.structs.replace(answer, wants_stalls=served.may_recall)
 
     async def _read_in_bulk(self, peer: PeerId, served: _ServedJob, query: ReadInBulk) -> ViewAnswer:
         is_remote, workers = self._mesh.is_remote(peer), self._leader.workers

@@ -211,7 +211,6 @@ class ViewService:
             return describe_failure("outlived its job")
         answer = await self._ask(step.leader, query, address.step, item)
         step.wants_stalls = answer.wants_stalls
-        step.demand.has_bulk_reads |= answer.has_bulk_reads
         self._blocks.suggest(step.demand, answer.suggested)
         return msgspec.structs.replace(answer, suggested=[])
 

@@ -35,7 +35,7 @@ class PackageSurveys:
         self.route = post_route(ROUTE, PackageQuery, PackageSurveys.survey, self.survey)
 
     async def survey(self, query: PackageQuery) -> dict[str, PackageReport]:
-        """What the linked peers know about some packages, by their ids. Peers up to version 0.1.3 are missing."""
+        """What the linked peers know about some packages, by their ids. Those that do not answer are missing."""
         reports: dict[str, PackageReport] = {}
 
         async def ask(peer: PeerId) -> None:

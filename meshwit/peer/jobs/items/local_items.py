@@ -182,7 +182,7 @@ class LocalItems:
         self, peer: PeerId, asked: Sequence[tuple[FoundItem, OutputCursor | None]]
     ) -> list[OutputChunk | None]:
         tasks = [_WatchedTask(found.step or 0, found.view.index, cursor) for found, cursor in asked]
-        with contextlib.suppress(PeerError):  # a lender or an older release sends output only with the result
+        with contextlib.suppress(PeerError):  # a lender sends output only with the result
             chunks = await self._services.calls.call(peer, "task-output", tasks, list[OutputChunk | None], OUTPUT_S)
             if len(chunks) == len(tasks):
                 return chunks

@@ -119,6 +119,6 @@ class MeshItems:
             await engine.mesh.find_leader(job)
             await asyncio.gather(*map(ask, {engine.me, *engine.linked_peers()} - {likely}))
         if not ranks:
-            hint = "its leader is off or has an older meshwit, or the job has not started"
+            hint = "its leader is off, or the job has not started"
             raise PeerError(f"no device that is online has the items of the job {job}", hint)
         return max(ranks, key=lambda peer: (engine.mesh.policy.may_stand_by(peer), ranks[peer]))

@@ -96,7 +96,7 @@ class JobQueries:
         """Have a leader show a part of a job's timeline. Raises PeerError."""
         reply = await self._reply(leader, ExplainQuery(next(self.keys), job, -1, window))
         if reply.timeline is None:
-            raise PeerError("the device that leads the job has an older meshwit, which records no timeline")
+            raise PeerError("the peer that leads the job sent no timeline")
         return reply.timeline
 
     async def data(self, job: str = "", **asked: Any) -> bytes:
@@ -127,7 +127,7 @@ class JobQueries:
         except TimeoutError:
             raise PeerError("the peer that leads the job does not answer", "try again in a moment") from None
         if not isinstance(reply, JobReply):
-            raise PeerError("the peer that leads the job sent an unexpected answer", "it may run a different version")
+            raise PeerError("the peer that leads the job sent an unexpected answer")
         if reply.why:
             raise PeerError(reply.why[:1000], reply.hint[:1000])
         return reply

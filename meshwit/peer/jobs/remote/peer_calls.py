@@ -17,7 +17,7 @@ from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.leader.worker_peer import WorkerPeer
-from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS, PeerCall, PeerCallResult
+from meshwit.peer.protocol.peer_calls import PeerCall, PeerCallResult
 from meshwit.peer.protocol.sending import MessageSender
 
 ANSWER_S: Final = 15.0
@@ -52,14 +52,14 @@ class PeerCalls:
         self._handlers[name] = form, handler
 
     def can_call(self, peer: PeerId) -> bool:
-        """Whether a peer is linked, and of a release that answers calls."""
+        """Whether a peer is a linked member."""
         worker = self._workers.get(peer)
-        return peer == self._me or bool(worker and not worker.lender and ANSWERS_CALLS in (worker.capabilities or {}))
+        return peer == self._me or bool(worker and not worker.lender)
 
     async def call[T](self, peer: PeerId, name: str, request: object, form: type[T], timeout_s: float = ANSWER_S) -> T:
         """The validated answer of a peer's handler. Raises PeerError."""
         if not self.can_call(peer):
-            raise PeerError("the other device is not connected, or its meshwit is older")
+            raise PeerError("the other device is not connected")
         key = peer, next(self._serials)
         answer = self._pending[key] = asyncio.get_running_loop().create_future()
         try:

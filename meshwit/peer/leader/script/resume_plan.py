@@ -75,7 +75,7 @@ class _EndedRun:
         self.answered: set[Path] = set()
         self.steps: dict[Path, Collection[int]] = {}
         self._unrecorded: dict[Path, Activity] = {}
-        """Successful local calls without access log entries, as in jobs of older releases."""
+        """Successful local calls without access log entries, as in records of format 1."""
         self._calls: set[Path] = set()
         self._spans: dict[Path, Span] = {}
         self._lists: list[tuple[Path, str, list[str]]] = []

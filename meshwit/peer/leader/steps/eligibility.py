@@ -117,6 +117,8 @@ def why_not_borrowed(activities: Sequence[Activity], settings: StepSettings, kin
     """Why a lender that offers these kinds of work cannot run a step; empty if it can."""
     if settings.peers_max:
         return "the step limits its number of peers"
+    if settings.needs_member:
+        return "the step uses local paths, the cache or live files"
     for activity in activities:
         if activity.once or (activity.local and not settings.sends_files) or not work_kind(activity):
             return f"the step calls {activity.name}, which does not run on lenders"

@@ -5,7 +5,6 @@ from typing import Any, Final
 
 import msgspec
 
-from meshwit.files.program_control import ATTACHED_PROGRAMS
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.offer import Activity
 from meshwit.lang.runtime.commands import Grouping
@@ -15,8 +14,8 @@ from meshwit.requirements.expressions import NOTHING, Requirement, all_of, parse
 from meshwit.requirements.resources import NO_RESOURCES, Resources
 from meshwit.workspace.file_view.availability import RECALL_VARIABLE
 
-_RELEASED_RUN_ARGUMENTS: Final = 6
-"""A call of `Program.Run` with more fails on earlier releases, which also lack `ATTACHED_PROGRAMS`."""
+_LENT_RUN_ARGUMENTS: Final = 6
+"""The further arguments of `Program.Run` ask for local paths, the cache or live files, which a lender cannot give."""
 
 
 class StepSettings(msgspec.Struct, frozen=True):
@@ -59,6 +58,8 @@ class StepSettings(msgspec.Struct, frozen=True):
     """See `SchedulerConfig`."""
     program: str = ""
     """Distinguishes the caller's program from others that use the same activity."""
+    needs_member: bool = False
+    """It does not run on lenders."""
 
 
 def join_requirements(
@@ -82,8 +83,6 @@ def grid_settings(calls: Sequence[ir.Invoke], options: Any, defaults: StepSettin
     activities = [call.activity for call in calls]
     pairs = zip(*map(msgspec.structs.astuple, (options.taken(), defaults.resources)), strict=True)
     resources = Resources(*(of_step or of_job for of_step, of_job in pairs))
-    is_new = any(call.activity.runs_program and len(call.arguments) > _RELEASED_RUN_ARGUMENTS for call in calls)
-    release = parse_requirement(f"home or {ATTACHED_PROGRAMS}" if is_new else "")
     return StepSettings(
         strategy=options.strategy,
         retries=max(options.retries, defaults.retries),
@@ -95,10 +94,11 @@ def grid_settings(calls: Sequence[ir.Invoke], options: Any, defaults: StepSettin
         runs_programs=any(one.runs_program for one in activities),
         timeout_s=options.time_limit or _shortest(activities) or defaults.timeout_s,
         memory_max_bytes=options.memory_limit or _smallest(activities) or defaults.memory_max_bytes,
-        requires=all_of([join_requirements(activities, options.requires, resources), defaults.requires, release]),
+        requires=all_of([join_requirements(activities, options.requires, resources), defaults.requires]),
         peers_max=options.max_clients,
         resources=_resources(activities, resources),
         changes_files=any(one.local and one.effect for one in activities),
+        needs_member=any(call.activity.runs_program and len(call.arguments) > _LENT_RUN_ARGUMENTS for call in calls),
     )
 
 
@@ -125,6 +125,7 @@ def split_call_settings(call: ir.Invoke, options: Any, defaults: StepSettings) -
         call_settings(call.activity, defaults),
         priority=of_item.priority,
         requires=of_item.requires,
+        needs_member=of_item.needs_member,
         resources=of_item.resources,
         timeout_s=of_item.timeout_s,
         memory_max_bytes=of_item.memory_max_bytes,
