@@ -21,10 +21,12 @@ from meshwit.peer.control.api import (
     PendingView,
     RateView,
 )
+from meshwit.peer.control.json_routes import post_route
 from meshwit.peer.control.peer_options import JoinPrompt, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import read
 from meshwit.peer.control.server import ControlLimits, ControlServer
 from meshwit.peer.control.views import RoleName
+from meshwit.peer.jobs.installation.messages import ROUTE, PackageQuery, PackageReport
 
 DEN = PeerView(
     id="den4" + "a" * 28,
@@ -211,6 +213,11 @@ class RunnableFake(FakePeer):
             await server.close()
 
 
+async def _report_no_packages(_query: PackageQuery) -> dict[str, PackageReport]:
+    """No device answers."""
+    return {}
+
+
 class ServedPeer:
     """A fake peer in a thread of its own, in a profile of `home`, until the block ends or it is told to stop."""
 
@@ -223,7 +230,8 @@ class ServedPeer:
 
     async def _serve(self) -> None:
         self._loop = self.peer.loop = asyncio.get_running_loop()
-        server = ControlServer(self.peer, self.folder, ControlLimits(close_timeout_s=1))
+        routes = [post_route(ROUTE, PackageQuery, _report_no_packages, _report_no_packages)]
+        server = ControlServer(self.peer, self.folder, ControlLimits(close_timeout_s=1), routes=routes)
         await server.start()
         self._up.set()
         try:

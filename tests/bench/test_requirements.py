@@ -347,3 +347,10 @@ def test_invalid_sizes(text):
 
 def test_rough_sizes():
     assert [rough_size(size) for size in (12, 4 * GIB, 2**20, 3 * 2**40)] == ["12 B", "4.0 GiB", "1.0 MiB", "3.0 TiB"]
+
+
+@pytest.mark.parametrize("stored", ["home or jobs.calls", "mine and paths.local", "paths.live", "python.commands"])
+def test_requirements_of_stored_jobs_are_met_without_retired_capabilities(stored):
+    requirement = parse_requirement(stored)
+    assert requirement.met_by({"os": "linux", "mine": True, "python.environments": True})
+    assert parse_requirement(str(requirement)) == requirement

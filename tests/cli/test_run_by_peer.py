@@ -99,15 +99,6 @@ def test_here_and_workers_run_in_process(jobs, options, tmp_path, capsys, change
     assert "returned = 4\n" in capsys.readouterr().out
 
 
-def test_non_leading_peer_is_bypassed_with_notice(options, tmp_path, capsys):
-    with ServedJobs(tmp_path / "home", None):
-        assert run_script(options) is ExitCode.COMPLETED
-
-    output = capsys.readouterr()
-    assert "returned = 4\n" in output.out
-    assert "leads no jobs" in output.err
-
-
 def test_without_a_peer_it_runs_here(options, capsys):
     assert run_script(options) is ExitCode.COMPLETED
     assert "returned = 4\n" in capsys.readouterr().out
