@@ -236,6 +236,9 @@ def main() -> None:
         if isinstance(bug, OSError) and bug.errno in (errno.ENOSPC, errno.EDQUOT):
             report(_disk_full_error(bug))
             sys.exit(ExitCode.FAILED)
+        if isinstance(bug, importlib.import_module("meshwit.peer.control.api").PeerError):
+            report(CommandError(bug.message, bug.hint))
+            sys.exit(ExitCode.FAILED)
         if os.environ.get("MESHWIT_DEBUG"):
             raise
         print(f"{colorize('bug in meshwit', 'red', sys.stderr)}: {type(bug).__name__}: {bug}", file=sys.stderr)

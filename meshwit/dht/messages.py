@@ -2,7 +2,7 @@
 
 A message is one byte kind (0 request, 1 answer), 20 bytes message id, then MessagePack; a request is `[method,
 arguments]`. msgspec reads and writes them: it produces the same bytes as the package's `umsgpack`, checks types and
-limits recursion. Arguments are arrays: later versions append fields, and earlier ones ignore unknown ones.
+limits recursion. Arguments are arrays.
 """
 
 import ipaddress

@@ -8,6 +8,7 @@ import { choiceField, table } from './tables.js';
 import { compareNames, formatBytes, formatCount, formatDuration, formatNumber, now } from './texts.js';
 
 const ONLINE_STATES = ['alive', 'suspect'];
+const STATE_NAMES = { suspect: 'Not responding', incompatible: 'Uses another protocol' };
 /** More devices than this are rows of a table, and a search brings back their cards. */
 const CARDS_MAX = 24;
 
@@ -132,9 +133,10 @@ export function devicesView(redraw, shared) {
 
   function deviceCards(peers) {
     const online = peers.filter((peer) => ONLINE_STATES.includes(peer.state));
-    const offline = peers.filter((peer) => !ONLINE_STATES.includes(peer.state));
+    const incompatible = peers.filter((peer) => peer.state === 'incompatible');
+    const offline = peers.filter((peer) => ['dead', 'left'].includes(peer.state));
     return [
-      h('ul.devices', { key: 'here' }, online.map(deviceCard)),
+      h('ul.devices', { key: 'here' }, [...online, ...incompatible].map(deviceCard)),
       offline.length
         ? h('section', { key: 'away' }, h('h2', null, 'Offline'), h('ul.devices', null, offline.map(deviceCard)))
         : null,
@@ -183,13 +185,7 @@ export function devicesView(redraw, shared) {
         peer.me ? h('span.quiet', null, isOwner() ? ' this device' : ' serves this page') : null,
         isOnline && peer.state !== 'alive' ? h('span.quiet', null, ' not responding') : null,
       ),
-      h(
-        'p',
-        null,
-        isOnline
-          ? activity(peer)
-          : `${peer.state === 'left' ? 'Stopped' : 'Offline'}, last seen ${formatDuration(peer.seen_s ?? 0)} ago`,
-      ),
+      h('p', null, isOnline ? activity(peer) : absence(peer)),
       isOnline ? runningJobs(peer) : null,
       isOnline && peer.cores && peer.load_known
         ? [
@@ -275,8 +271,11 @@ export function devicesView(redraw, shared) {
 /** True if the device is paused. Matches the note that `meshwit rest` sets, in current and older releases. */
 const isResting = (peer) => /(reserved for|left to) its owner/.test(peer.note);
 
-const stateOf = (peer) =>
-  peer.state === 'alive' ? activity(peer) : peer.state === 'suspect' ? 'Not responding' : 'Offline';
+const stateOf = (peer) => (peer.state === 'alive' ? activity(peer) : (STATE_NAMES[peer.state] ?? 'Offline'));
+
+const absence = (peer) =>
+  STATE_NAMES[peer.state] ??
+  `${peer.state === 'left' ? 'Stopped' : 'Offline'}, last seen ${formatDuration(peer.seen_s ?? 0)} ago`;
 
 const matches = (peer, query) =>
   [peer.name, peer.person, peer.note, stateOf(peer), ...peer.gpus].some((text) =>

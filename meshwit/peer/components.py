@@ -57,6 +57,7 @@ from meshwit.peer.mesh.membership.membership_sync import MembershipNews
 from meshwit.peer.mesh.membership.merge_decision import NEW_S
 from meshwit.peer.mesh.membership.mesh_merger import MeshMerger
 from meshwit.peer.mesh.membership.pending_announcements import PendingNews
+from meshwit.peer.mesh.other_protocols import OtherProtocols
 from meshwit.peer.mesh.owner_notices import Notices
 from meshwit.peer.mesh.protocol_violations import ProtocolViolations
 from meshwit.peer.mesh.roster import Roster
@@ -80,6 +81,7 @@ from meshwit.peer.trust.join_effects import Joined
 from meshwit.peer.trust.keys import verify
 from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.profile_store import Home
+from meshwit.peer.update_service import UpdateService
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import OWN
 
@@ -192,6 +194,23 @@ class PeerComponents:
             lambda peer: self.jobs.person_changed(peer),
         )
         self.is_own, self.recognizes_owner = self.persons.is_own, self.persons.recognizes_owner
+        self.other_protocols = OtherProtocols(
+            keeper,
+            links,
+            self.notices,
+            addresses_of=self.contact.reachable,
+            known_name=self._known_name,
+            is_own=self.is_own,
+            spawn=self.spawn,
+        )
+        self.updates = UpdateService(
+            self.me,
+            links,
+            is_own=self.is_own,
+            addresses_of=self.contact.reachable,
+            spawn=self.spawn,
+            is_temporary=bool(options.for_command or options.ends_at),
+        )
         self.bulletin = BulletinService(keeper.signer, keeper.mesh, keeper.folder, links)
         self.policy = MeshPolicy(self.bulletin.replica, keeper.mesh, verify, self.persons.owners, self._known_name)
         self.on_owners: list[Callable[[], None]] = [self.policy.refresh]
@@ -273,6 +292,7 @@ class PeerComponents:
         refresh_addresses(self._own, current_interfaces())
         self.contact.begin(self, self._own.profile)
         self.persons.begin()
+        self.other_protocols.start()
         self.spawn(self.access.map_port())
         self.spawn(self.access.check_addresses())
         if self.me in self.keeper.membership.expelled:  # expelled during startup
@@ -296,10 +316,10 @@ class PeerComponents:
         self.spawn(sweep_scratch(jobs.engine.scratch.path, lambda: self.jobs.is_busy))
 
     def _send_to_directory(self, peer: PeerId, datagram: bytes) -> bool:
-        """Use the link where datagrams may not pass, unless the peer is too old to read them there."""
+        """Use the link where datagrams may not pass."""
         member = self.gossip.members.get(peer)
         needs_link = self.is_remote(peer) or (member is not None and loses_datagrams(member))
-        if not needs_link or peer not in self.contact.traversal.statuses:
+        if not needs_link or peer not in self.links.links:
             return False
         return self.links.links[peer].send(Channel.DIRECTORY, datagram)
 
@@ -468,6 +488,7 @@ class PeerComponents:
     def link_up(self, link: Link) -> None:
         """A peer is linked."""
         self.notices.accepted()
+        self.other_protocols.forget(link.peer)
         self.bulletin.link_up(link)
         self.jobs.link_up(link)
 

@@ -31,6 +31,7 @@ from meshwit.peer.control.api import (
     RateView,
 )
 from meshwit.peer.control.peer_options import JoinPrompt, RunnablePeer, UpError, UpOptions
+from meshwit.peer.control.runtime_file import RELINK_VARIABLE
 from meshwit.peer.control.views import REPLY_PREFIX, RoleName
 from meshwit.peer.jobs.interrupted_jobs import InterruptedJobs
 from meshwit.peer.mesh.doctor.network_checks import diagnose
@@ -48,14 +49,12 @@ from meshwit.peer.trust.join_effects import Joined
 from meshwit.peer.trust.profile_store import Home, Profile
 from meshwit.plugins.packages import RESTART_ADVICE
 from meshwit.system import SYSTEM
-from meshwit.updates.staging import DUE_VARIABLE, TRIAL_VARIABLE, WAITING, staging_folder, update_state
+from meshwit.updates.staging import DUE_VARIABLE, TRIAL_VARIABLE
 from meshwit.version import __version__
 
-RELINK_VARIABLE: Final = "MESHWIT_RELINK"
-"""Passes the ids of the linked peers through a restart."""
 RELINK_WITHIN_S: Final = 15.0
-"""How long after a restart new jobs wait for those peers. Lower fails a job that only one of them can run; higher
-delays jobs if one was switched off meanwhile."""
+"""How long after a restart new jobs wait for the peers that were linked. Lower fails a job that only one of them can
+run; higher delays jobs if one was switched off meanwhile."""
 MEET_EVERY_S: Final = 0.01
 OFFERED_WITHIN_S: Final = 8.0
 """Wait for a linked member to offer its slots. Lower leaves out a busy one; higher delays jobs if it hangs."""
@@ -66,9 +65,9 @@ LEAVE_AFTER_S: Final = 0.5
 QUIET_LOOKS: Final = 3
 """Checks without a task before an update, so that leaders can fetch the last results."""
 INSTALLS_EVERY_S: Final = 1.0
-FIRST_SIGN_EVERY_S: Final = 3.0
-"""Replaces it until there is a sign of an installation or update."""
 """Polling interval for package folders; a check takes microseconds."""
+FIRST_SIGN_EVERY_S: Final = 3.0
+"""Replaces it until there is a sign of an installation."""
 AWAY_SHOWN_S: Final = 60 * 86_400.0
 """Time for which a member that is away stays in the list of peers."""
 _STATES: Final = {
@@ -197,13 +196,11 @@ class MeshPeer:
         if os.environ.get(TRIAL_VARIABLE):
             parts.device_watch.drain()
             self.end()
+        await parts.updates.is_staged.wait()
         services, quiet_looks = parts.jobs.engine.services, 0
-        staging = str(staging_folder(parts.me))
-        while not os.path.isdir(staging):
-            await next_tick(FIRST_SIGN_EVERY_S)
         while quiet_looks < QUIET_LOOKS:
             await next_tick(INSTALLS_EVERY_S)
-            is_due = not services.leader_service.jobs and update_state(parts.me) == WAITING
+            is_due = not services.leader_service.jobs
             if is_due:
                 parts.device_watch.drain()
             is_quiet = is_due and all(each.state == "idle" for each in services.worker_service.lanes())
@@ -283,16 +280,19 @@ class MeshPeer:
         now = asyncio.get_running_loop().time()
         own = parts.roster.known_peer(parts.me, me=True, heard_s=0.0, address=parts.own_address)
         others = [self._known_peer(member, now) for member in parts.gossip.members.values() if member.id != parts.me]
+        others += self._absent_members()
+        listed = {each.id for each in others}
+        others += [KnownPeer(id=peer, state="dead") for peer in parts.other_protocols.running if peer not in listed]
         persons = parts.persons.names()
         views = [
             msgspec.structs.replace(view, person=persons.get(PeerId(view.id), ""), own=parts.is_own(PeerId(view.id)))
-            for view in map(parts.access.with_route, peer_views([own, *others, *self._absent_members()], __version__))
+            for view in map(parts.access.with_route, peer_views([own, *others], __version__))
         ]
         if self._is_partial:
             for index, view in enumerate(views):
                 if not view.me and view.id not in parts.gossip.members:
                     views[index] = msgspec.structs.replace(view, note="not tracked here, so it may be online")
-        return list(map(parts.health.describe, views))
+        return [parts.other_protocols.describe(parts.health.describe(view)) for view in views]
 
     def mesh(self) -> MeshView:
         """State of the mesh."""
@@ -404,7 +404,7 @@ class MeshPeer:
     async def forget(self, name: str) -> str:
         """Drop a peer that is gone from the lists of all members."""
         target = self._find_peer(name)
-        if target.state in ("alive", "suspect"):
+        if target.state not in ("dead", "left"):
             raise PeerError(
                 f"{target.name} is {target.state}: it would be back at once",
                 f"to shut it out permanently: meshwit expel {target.name}",

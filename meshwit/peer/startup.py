@@ -56,7 +56,6 @@ from meshwit.peer.people.routes import people_routes
 from meshwit.peer.transport.addresses import Address
 from meshwit.peer.transport.datagram_encryption import SALT_BYTES, Sealer
 from meshwit.peer.transport.datagrams import Datagrams
-from meshwit.peer.transport.handshake.messages import PROTOCOL, PROTOCOL_MIN
 from meshwit.peer.transport.links import Links
 from meshwit.peer.transport.nat import port_mapping
 from meshwit.peer.transport.peer_info import PeerInfo
@@ -116,7 +115,8 @@ async def running_parts(
     saved = load_state(profile.folder)
     options = saved.completed(options)
     chosen = msgspec.structs.replace(
-        saved.with_when(options.when or saved.when),
+        saved,
+        when=options.when or saved.when,
         name=options.name,
         slots=options.slots,
         properties=options.properties or {},
@@ -257,6 +257,7 @@ async def running_parts(
                 *delivery_routes(deliveries, scheduled),
                 *python_jobs.routes,
                 parts.health.route,
+                parts.updates.route,
                 PackageSurveys(jobs).route,
                 *exchange.routes,
             ],
@@ -382,7 +383,6 @@ def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> 
         chain=chain,
         device=device,
         meshwit=__version__,
-        protocols=(PROTOCOL_MIN, PROTOCOL),
         system=sanitize(f"{SYSTEM.title} {found['os.version']}, {found['arch']}"),
         capabilities={key: value for key, value in found.items() if isinstance(value, bool | int | float | str)},
         controllers=versions_of(usable),

@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO, NamedTuple, TextIO
+from typing import TYPE_CHECKING, Any, BinaryIO, NamedTuple, NoReturn, TextIO
 
 from meshwit.lazy import lazy_module
 
@@ -198,6 +198,13 @@ class OperatingSystem(ABC):
         the terminal, and does not receive its Ctrl-C.
         """
         return {"env": environment, "start_new_session": detached}
+
+    def replace_process(self, command: Sequence[str]) -> NoReturn:
+        """Run a command that starts with `sys.executable` in place of this program. Raises OSError.
+
+        Without `can_exec`, this process stays as its parent, so that a terminal or service goes on waiting.
+        """
+        os.execv(sys.executable, list(command))
 
     def owner_ids(self) -> tuple[int, int]:
         """The effective user and group of this process; zeros where there are no such numbers."""

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path, PureWindowsPath
-from typing import TYPE_CHECKING, Any, BinaryIO, Final, TextIO
+from typing import TYPE_CHECKING, Any, BinaryIO, Final, NoReturn, TextIO
 
 from meshwit.lazy import lazy_module
 from meshwit.system.interface import OpenFile, OperatingSystem
@@ -123,6 +123,13 @@ class Windows(OperatingSystem):
         # The python.exe of a venv only launches the interpreter with this variable. multiprocessing skips it too.
         environment = {**environment, "__PYVENV_LAUNCHER__": launcher}
         return {"env": environment, "creationflags": flags, "executable": interpreter}
+
+    def replace_process(self, command: Sequence[str]) -> NoReturn:
+        for number in (signal.SIGINT, signal.SIGBREAK):
+            signal.signal(number, lambda _number, _frame: None)  # the console sends them to the child too
+        # Without flags, the child shares this console.
+        options = self.python_options(os.environ) | {"creationflags": 0}
+        os._exit(subprocess.call(command, **options))
 
     def end_group(self, pid: int, *, force: bool) -> None:
         with suppress(OSError):

@@ -1,48 +1,60 @@
 """Installs a staged update in the process of a peer that has just stopped.
 
-This code stays in memory while its files are replaced, so it must import nothing later. The process then executes
+This code stays in memory while its files are replaced, so it must import nothing later. The process then starts
 whichever version is installed, and so keeps its terminal or service.
 """
 
-import contextlib
 import os
 import subprocess
 from collections.abc import Sequence
+from contextlib import suppress
 from importlib import metadata
 from pathlib import Path
 from typing import Final
 
 from meshwit.plugins.wheels import InstallError, install_packages
-from meshwit.updates.staging import INSTALLING, TRIAL_VARIABLE, UPDATED, set_state, staging_folder
+from meshwit.system import SYSTEM
+from meshwit.updates.locked_files import unlock_installation
+from meshwit.updates.staging import TRIAL_VARIABLE, StagingFolder
 
 START_WITHIN_S: Final = 180
 
 
 def install_update(peer: str, command: Sequence[str]) -> None:
-    """Install, try the `command` that starts the peer, and record the result. Never raises."""
-    folder, before, state = staging_folder(peer), _pins(), UPDATED
+    """Install, try the `command` that starts the peer, and record the outcome. Never raises."""
+    folder, before = StagingFolder(peer), _pins()
     try:
-        set_state(peer, INSTALLING)
-        wheel = _install_wheel(folder / "new")
-        install_packages(wheel)  # its dependencies
+        folder.set_failure("was interrupted while it installed the update")
+        if not SYSTEM.can_remove_open_files:
+            unlock_installation()
+    except OSError as reason:
+        failure = f"could not begin the installation: {reason}"
+    else:
+        failure = _install_or_restore(folder, command, before)
+    with suppress(OSError):
+        folder.set_failure(failure or "has installed the update, but another meshwit comes first in its Python path")
+
+
+def _install_or_restore(folder: StagingFolder, command: Sequence[str], pins: set[str]) -> str:
+    """Return why the update failed; empty if it did not."""
+    try:
+        _install_wheel(new := folder.find_wheel("new"))
+        install_packages(str(new))  # its dependencies
         _try_start(command)
     except (InstallError, OSError) as reason:
-        state = f"was rolled back: {reason}"
+        old = folder.find_wheel("old")
         try:
-            _install_wheel(folder / "old")
-            if replaced := before - _pins():
+            _install_wheel(old)
+            if replaced := pins - _pins():
                 install_packages("--no-deps", *sorted(replaced))
         except (InstallError, OSError) as worse:
-            state = f"failed ({reason}), and so did the rollback from {folder / 'old'}: {worse}"
-    with contextlib.suppress(OSError):
-        (folder / "state").unlink()  # even on a full disk, the peer must not try again
-        set_state(peer, state)
+            return f"failed ({reason}), and so did the rollback from {old}: {worse}"
+        return f"was rolled back: {reason}"
+    return ""
 
 
-def _install_wheel(folder: Path) -> str:
-    wheel = str(next(folder.glob("*.whl"), folder))
-    install_packages("--no-deps", "--force-reinstall", wheel)
-    return wheel
+def _install_wheel(wheel: Path) -> None:
+    install_packages("--no-deps", "--force-reinstall", str(wheel))
 
 
 def _pins() -> set[str]:
@@ -50,10 +62,9 @@ def _pins() -> set[str]:
 
 
 def _try_start(command: Sequence[str]) -> None:
+    options = SYSTEM.python_options(os.environ | {TRIAL_VARIABLE: "1"}, detached=False)
     try:
-        done = subprocess.run(
-            command, env=os.environ | {TRIAL_VARIABLE: "1"}, input=b"", capture_output=True, timeout=START_WITHIN_S
-        )
+        done = subprocess.run(command, input=b"", capture_output=True, timeout=START_WITHIN_S, **options)
     except subprocess.TimeoutExpired:
         raise InstallError(f"the new version did not start within {START_WITHIN_S} s") from None
     if done.returncode:

@@ -3,6 +3,7 @@
 import base64
 import hashlib
 import io
+import tomllib
 import zipfile
 from importlib import metadata
 from pathlib import Path
@@ -15,7 +16,7 @@ _WHEEL: Final = "Wheel-Version: 1.0\nGenerator: meshwit\nRoot-Is-Purelib: true\n
 
 
 class OwnWheel(NamedTuple):
-    """A wheel. `digest` covers the package's files, since builds from git can share a version."""
+    """A wheel. `digest` covers the files of its packages, since builds from git can share a version."""
 
     version: str
     digest: str
@@ -35,10 +36,9 @@ def is_checkout() -> bool:
 def own_wheel() -> OwnWheel:
     """Raises OSError, and ImportError if meshwit is not installed."""
     installed = metadata.distribution("meshwit")
-    examples = _PACKAGE.parent / "examples" if is_checkout() else _PACKAGE / "examples"
     files = {
         f"{prefix}/{file.relative_to(folder).as_posix()}": file.read_bytes()
-        for prefix, folder in (("meshwit", _PACKAGE), ("meshwit/examples", examples))
+        for prefix, folder in _find_folders(installed).items()
         for file in folder.rglob("*")
         if file.is_file() and file.parent.name != BYTECODE_FOLDER
     }
@@ -55,6 +55,18 @@ def own_wheel() -> OwnWheel:
         for name, data in files.items():
             archive.writestr(name, data)
     return OwnWheel(installed.version, digest, packed.getvalue())
+
+
+def _find_folders(installed: metadata.Distribution) -> dict[str, Path]:
+    """The folders of the whole distribution, by their paths in its wheel."""
+    root = _PACKAGE.parent
+    if not is_checkout():
+        packages = {file.parts[0] for file in installed.files or () if file.parts[1:] == ("__init__.py",)}
+        return {name: root / name for name in {_PACKAGE.name, *packages}}
+    with (root / "pyproject.toml").open("rb") as file:
+        wheel = tomllib.load(file)["tool"]["hatch"]["build"]["targets"]["wheel"]
+    sources = {name: name for name in wheel["packages"]} | wheel["force-include"]
+    return {target: root / source for source, target in sources.items()}
 
 
 def _record(files: dict[str, bytes]) -> bytes:

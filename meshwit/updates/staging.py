@@ -1,62 +1,59 @@
-"""An update that waits in a folder for its peer.
-
-Later versions call `stage_update` and `update_state` by name, so their names and arguments must stay.
-"""
+"""The folder in which an update waits for its peer to stop, and in which it leaves its outcome."""
 
 import hashlib
-import os
-import sys
+import shutil
 from pathlib import Path
 from typing import Final
 
-from meshwit.lazy import lazy_module
-from meshwit.system import SYSTEM
-from meshwit.version import __version__
+import msgspec
 
-_own_wheel, _versions = lazy_module("meshwit.updates.own_wheel"), lazy_module("packaging.version")
+from meshwit.files.atomic_write import write_private
+from meshwit.system import SYSTEM
+from meshwit.updates.own_wheel import OwnWheel
 
 TRIAL_VARIABLE: Final = "MESHWIT_TRIAL_START"
 """If set, `meshwit up` takes no work, and exits as soon as it has started."""
 DUE_VARIABLE: Final = "MESHWIT_UPDATE_DUE"
 """A stopping peer sets it to its id, for the restart of its process."""
-WAITING, INSTALLING, UPDATED, CURRENT = "waiting", "installing", "updated", "is up to date"
-"""The states. Any other text says why the update failed."""
 
 
-def staging_folder(peer: str) -> Path:
-    """The folder for the updates of the peer with this id."""
-    return SYSTEM.cache_folder() / "updates" / hashlib.sha256(peer.encode()).hexdigest()[:16]
+class _Attempt(msgspec.Struct, frozen=True):
+    id: str
+    failure: str = ""
 
 
-def update_state(peer: str) -> str:
-    """The state of a peer's latest update; empty if there was none."""
-    try:
-        return (staging_folder(peer) / "state").read_text(encoding="utf-8")
-    except OSError:
-        return ""
+class StagingFolder:
+    """The staging folder of one peer. Methods that write raise OSError."""
 
+    def __init__(self, peer: str) -> None:
+        self.path = SYSTEM.cache_folder() / "updates" / hashlib.sha256(peer.encode()).hexdigest()[:16]
+        self._attempt_file = self.path / "attempt.json"
 
-def set_state(peer: str, state: str) -> None:
-    """Raises OSError."""
-    (part := staging_folder(peer) / "state.part").write_bytes(state.encode(errors="replace"))
-    part.replace(part.with_name("state"))
+    def stage(self, attempt: str, old: OwnWheel, new: OwnWheel) -> None:
+        """Replace the folder's contents with a new wheel, and the present one for a rollback."""
+        shutil.rmtree(self.path, ignore_errors=True)
+        for name, wheel in (("old", old), ("new", new)):
+            (self.path / name).mkdir(parents=True)
+            (self.path / name / wheel.name).write_bytes(wheel.data)
+        write_private(self._attempt_file, msgspec.json.encode(_Attempt(attempt)))
 
+    def find_wheel(self, name: str) -> Path:
+        """The `old` or `new` wheel; its folder if it is missing."""
+        return next((self.path / name).glob("*.whl"), self.path / name)
 
-def stage_update(peer: str, version: str, digest: str, data: bytes) -> str:
-    """Store a new wheel and the present one, and return the state. Raises OSError."""
-    old, new = _own_wheel.own_wheel(), _own_wheel.OwnWheel(version, digest, data)
-    if old.digest == digest:
-        return CURRENT
-    if _versions.Version(__version__) > _versions.Version(version):
-        return f"has the newer version {__version__}: run `meshwit update` there"
-    if _own_wheel.is_checkout():
-        return "runs from a checkout: update it with git"
-    if not SYSTEM.can_exec or not os.access(Path(__file__).parents[2], os.W_OK):
-        return f"cannot replace its own installation in {sys.prefix}: update it by hand"
-    for name, wheel in (("old", old), ("new", new)):
-        (folder := staging_folder(peer) / name).mkdir(parents=True, exist_ok=True)
-        for earlier in folder.iterdir():
-            earlier.unlink()
-        (folder / wheel.name).write_bytes(wheel.data)
-    set_state(peer, WAITING)
-    return WAITING
+    def set_failure(self, failure: str) -> None:
+        """Record what to report if the peer does not run the new build after its next start."""
+        if attempt := self._read_attempt():
+            printable = failure.encode(errors="replace").decode()
+            write_private(self._attempt_file, msgspec.json.encode(_Attempt(attempt.id, printable)))
+
+    def read_failure(self, attempt: str) -> str:
+        """What `set_failure` has recorded for that attempt; empty if its installation has not begun."""
+        stored = self._read_attempt()
+        return stored.failure if stored and stored.id == attempt else ""
+
+    def _read_attempt(self) -> _Attempt | None:
+        try:
+            return msgspec.json.decode(self._attempt_file.read_bytes(), type=_Attempt)
+        except OSError, ValueError:
+            return None

@@ -319,7 +319,7 @@ def test_leftovers_of_killed_command_are_ignored(pair, work):
     assert left.pid == killed.pid
     killed.kill()
     ended(killed)
-    runtime_file.write(birch.profile, RuntimeFile(left.port, left.token, os.getpid()))
+    runtime_file.write(birch.profile, RuntimeFile(left.port, left.token, os.getpid(), protocol=left.protocol))
     work.gate.touch()
 
     _, err = birch.run_ok(*work.arguments)

@@ -45,7 +45,7 @@ def doctor(
     """Find out why devices do not see each other: multicast, firewall, interfaces, clocks, versions, disks."""
     client = None
     with report_errors(as_json):
-        running, silent = find_all(home)
+        running, unusable = find_all(home)
         if running:
             found = connect_to_peer(home, on)
             print(
@@ -58,7 +58,7 @@ def doctor(
             print("no peer answers here; checking without one takes a few seconds", file=sys.stderr)
             diagnose = importlib.import_module("meshwit.peer.mesh.doctor.network_checks").diagnose
             findings = asyncio.run(diagnose(home_folder(home), None))
-            findings += [Finding(state="fail", what=one.reason, do=f"end its process: {one.pid}") for one in silent]
+            findings += [Finding(state="fail", what=one.error.message, do=one.error.hint) for one in unusable]
     if as_json:
         print(msgspec.json.encode({"findings": findings}).decode())
     else:

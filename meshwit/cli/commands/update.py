@@ -5,6 +5,7 @@ from typing import Annotated
 from meshwit.cli.command_line import Argument, CommandLine
 from meshwit.cli.local_peer import report_errors
 from meshwit.client.device.updating import update_devices
+from meshwit.client.mesh import running_peer
 
 app = CommandLine()
 
@@ -19,4 +20,4 @@ def update(
     previous one, and the update stops.
     """
     with report_errors(False):
-        update_devices(names or ())
+        update_devices(running_peer(), names or ())

@@ -109,7 +109,7 @@ async def _run(
 
 
 def restart_process() -> NoReturn:
-    """Re-exec this process with the same command, keeping its terminal and PID. Installs an update that is due."""
+    """Run the command of this process again, in the same terminal or service. Installs an update that is due."""
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(OSError, ValueError):
             stream.flush()
@@ -117,7 +117,7 @@ def restart_process() -> NoReturn:
     command = [sys.executable, *as_member(sys.orig_argv[1:])]
     if peer := os.environ.pop(DUE_VARIABLE, ""):
         lazy_module("meshwit.updates.installation").install_update(peer, command)
-    os.execv(sys.executable, command)
+    SYSTEM.replace_process(command)
 
 
 def as_member(arguments: Sequence[str]) -> list[str]:

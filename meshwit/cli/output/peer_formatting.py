@@ -125,7 +125,8 @@ def summarize_peers(peers: Sequence[PeerView]) -> str:
         "resting": len(online) - len(working),
         "failing": sum(bool(peer.failures) for peer in online),
         "not responding": sum(peer.state == "suspect" for peer in online),
-        "offline": len(peers) - len(online),
+        "with another protocol": sum(peer.protocol is not None for peer in peers),
+        "offline": sum(peer.state in ("dead", "left") for peer in peers),
     }
     slots = f"{in_use:,} of {count_text(sum(peer.slots for peer in working), 'slot')} in use"
     return ", ".join([slots, *(f"{count_text(count, 'peer')} {state}" for state, count in counts.items() if count)])

@@ -44,6 +44,7 @@ from meshwit.peer.control.views import (
     UsageRow,
 )
 from meshwit.system import SYSTEM
+from meshwit.version import PROTOCOL
 
 if TYPE_CHECKING:
     from http import client as http_client
@@ -64,6 +65,8 @@ LONG_TIMEOUT_S: Final = 60.0
 """Requests that search the network or wait for other peers may take this long."""
 MEASURE_TIMEOUT_S: Final = 300.0
 """Measuring the device or an activity may take this long, including the wait for earlier measurements."""
+_FROZEN_ROUTES: Final = ("down", "finish-tasks")
+"""These never change, so that a new installation can stop the peer of the previous one."""
 
 
 class NoAnswerError(PeerError):
@@ -78,6 +81,10 @@ class OtherVersionError(PeerError):
     """The peer does not know the request: it was started before meshwit was updated."""
 
 
+class OtherProtocolError(PeerError):
+    """The peer runs a meshwit with another protocol than this program."""
+
+
 class ControlClient:
     """A client of one running peer.
 
@@ -89,6 +96,15 @@ class ControlClient:
     def __init__(self, folder: Path, runtime: RuntimeFile) -> None:
         self.folder = folder
         self.runtime = runtime
+
+    def check_protocol(self) -> None:
+        """Raise OtherProtocolError unless this program can work with the peer."""
+        if (theirs := self.runtime.protocol) == PROTOCOL:
+            return
+        message = f"the peer of this device uses protocol {theirs} of meshwit, and this program uses {PROTOCOL}"
+        if theirs < PROTOCOL:
+            raise OtherProtocolError(message, "restart it from this installation: meshwit down, then meshwit up")
+        raise OtherProtocolError(message, "install the peer's version of meshwit for this program")
 
     def mesh(self) -> MeshView:
         """The state of the mesh. All calls raise PeerError, and NoAnswerError if the peer is gone."""
@@ -355,6 +371,9 @@ class ControlClient:
         self, connection: http_client.HTTPConnection, method: str, name: str, body: bytes | None
     ) -> http_client.HTTPResponse:
         headers = {"Authorization": f"Bearer {self.runtime.token}", "Connection": "close"}
+        if name not in _FROZEN_ROUTES:
+            self.check_protocol()
+            headers[runtime_file.PROTOCOL_HEADER] = str(PROTOCOL)
         if body is not None:
             headers["Content-Type"] = "application/json"
         connection.request(method, f"/v1/{name}", body, headers)
@@ -388,23 +407,37 @@ class RunningPeer(msgspec.Struct, frozen=True):
     mesh: MeshView
 
 
-class SilentPeer(msgspec.Struct, frozen=True):
-    """A peer whose process runs but does not answer."""
+class UnusablePeer(msgspec.Struct, frozen=True):
+    """A peer whose process runs, but that does not answer or has another protocol."""
 
-    pid: int
-    reason: str
+    client: ControlClient
+    error: SilentPeerError | OtherProtocolError
 
 
 def first_alive() -> ControlClient | None:
-    """The first peer of this user and device whose process runs; it is not asked whether it answers."""
-    client = next((ControlClient(*found) for found in runtime_file.list_running()), None)
+    """The first peer of this user and device whose process runs; it is not asked whether it answers.
+
+    Raises:
+        OtherProtocolError: all that run have another protocol.
+    """
+    clients = [ControlClient(*found) for found in runtime_file.list_running()]
+    client = min(clients, key=lambda each: each.runtime.protocol != PROTOCOL, default=None)
+    if client is not None:
+        client.check_protocol()
     share_cache(client)
     return client
 
 
 def first_peer() -> ControlClient | None:
-    """The first peer of this user and device that answers; None if there is none."""
-    running, _ = find_all()
+    """The first peer of this user and device that answers; None if there is none.
+
+    Raises:
+        OtherProtocolError: there is only one with another protocol. Working alone would hide that.
+    """
+    running, unusable = find_all()
+    if not running:
+        for each in unusable:
+            each.client.check_protocol()
     client = running[0].client if running else None
     share_cache(client)
     return client
@@ -415,15 +448,15 @@ def share_cache(client: ControlClient | None) -> None:
     SYSTEM.use_peer_cache(os.fsdecode(client.runtime.cache) if client else "")
 
 
-def find_all(home: Path | None = None) -> tuple[list[RunningPeer], list[SilentPeer]]:
+def find_all(home: Path | None = None) -> tuple[list[RunningPeer], list[UnusablePeer]]:
     """All running peers of a home folder. Files left behind by killed peers are ignored."""
-    running, silent = [], []
+    running, unusable = [], []
     for folder, runtime in runtime_file.list_running(home):
         client = ControlClient(folder, runtime)
         try:
             running.append(RunningPeer(client, client.mesh()))
-        except SilentPeerError as error:
-            silent.append(SilentPeer(runtime.pid, error.message))
+        except (SilentPeerError, OtherProtocolError) as error:
+            unusable.append(UnusablePeer(client, error))
         except PeerError:
             continue
-    return running, silent
+    return running, unusable

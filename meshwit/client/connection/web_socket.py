@@ -15,6 +15,9 @@ import threading
 import time
 from typing import Final
 
+from meshwit.peer.control.runtime_file import PROTOCOL_HEADER
+from meshwit.version import PROTOCOL
+
 MESSAGE_BYTES_MAX: Final = 256 * 1024 * 1024
 OPEN_TIMEOUT_S: Final = 5.0
 PING_S: Final = 20.0
@@ -126,6 +129,7 @@ class WebSocket:
         key = base64.b64encode(os.urandom(16))
         head = (
             f"GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nAuthorization: Bearer {token}\r\n"
+            f"{PROTOCOL_HEADER}: {PROTOCOL}\r\n"
             f"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: "
         )
         self._socket.sendall(head.encode() + key + b"\r\n\r\n")

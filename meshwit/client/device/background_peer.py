@@ -196,9 +196,9 @@ def _find_started(started: BackgroundPeer, home: Path | None) -> RunningPeer | N
     """On a slow device, a peer that has just started can be too busy to answer the first request in time."""
     until = time.monotonic() + STALLED_AFTER_S
     while True:
-        running, silent = find_all(home)
+        running, unusable = find_all(home)
         found = next((one for one in running if one.client.folder == started.folder), None)
-        if found or not (silent and started.folder) or time.monotonic() > until:
+        if found or not (unusable and started.folder) or time.monotonic() > until:
             return found
 
 

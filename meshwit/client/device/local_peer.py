@@ -8,7 +8,13 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.client import console
-from meshwit.client.connection.control_client import ControlClient, NoAnswerError, RunningPeer, find_all
+from meshwit.client.connection.control_client import (
+    ControlClient,
+    NoAnswerError,
+    OtherProtocolError,
+    RunningPeer,
+    find_all,
+)
 from meshwit.client.connection.waiting_peers import end_waiting, list_waiting
 from meshwit.client.device.peer_names import pick, sanitize_name
 from meshwit.client.errors import CommandError, ExitCode
@@ -30,7 +36,7 @@ def connect_to_peer(home: Path | None = None, on: str = "", or_else: str = "") -
         on: name of the peer.
         or_else: an alternative to a name, for the hint.
     """
-    running, silent = find_all(home)
+    running, unusable = find_all(home)
     if on:
         names = [one.mesh.me for one in running]
         me = pick(on, names, "peer runs on this device")
@@ -41,9 +47,8 @@ def connect_to_peer(home: Path | None = None, on: str = "", or_else: str = "") -
         names_text = ", ".join(sorted(sanitize_name(one.mesh.me.name) for one in running))
         hint = f"choose one: --on {shlex.quote(running[0].mesh.me.name)}{or_else}"
         raise CommandError(f"several peers run on this device: {names_text}", hint)
-    if silent:
-        hint = f"if this persists, end its process: {silent[0].pid}"
-        raise CommandError(silent[0].reason, hint, ExitCode.FAILED)
+    if unusable:
+        raise CommandError(unusable[0].error.message, unusable[0].error.hint, ExitCode.FAILED)
     if list_waiting(home_folder(home)):
         hint = "on a member: meshwit approve; or here, to type a code instead: meshwit up"
         raise CommandError("the peer of this device is still waiting to join a mesh", hint, ExitCode.FAILED)
@@ -87,15 +92,20 @@ def _finish_tasks(clients: list[ControlClient]) -> None:
 
 def stop_peers(home: Path | None = None, on: str = "", *, every: bool = False, drain: bool = False) -> list[str]:
     """Stop the peer of this device, the one named `on`, or `every` one. Returns their names. Raises CommandError."""
-    running = find_all(home)[0]
+    running, unusable = find_all(home)
+    # Such a peer cannot be asked for its name, so it stands for the device unless there is a choice.
+    outdated = [one.client for one in unusable if isinstance(one.error, OtherProtocolError)]
+    chosen = {client: "the peer" for client in outdated if not on and (every or not running)}
     if (every or not running) and not on and end_waiting(home_folder(home)):
         console.say("stopped the peer that waited to join a mesh")
-        if not running:
+        if not running and not chosen:
             return []
-    found = running if every and running else [connect_to_peer(home, on, " or all of them: --all")]
+    if running or not chosen:
+        found = running if every and running else [connect_to_peer(home, on, " or all of them: --all")]
+        chosen |= {one.client: one.mesh.me.name for one in found}
     if drain:
-        _finish_tasks([one.client for one in found])
-    for one in found:
-        stop(one.client, one.client.down)
-        console.say(f"{sanitize_name(one.mesh.me.name)} has stopped")
-    return [one.mesh.me.name for one in found]
+        _finish_tasks(list(chosen))
+    for client, name in chosen.items():
+        stop(client, client.down)
+        console.say(f"{sanitize_name(name)} has stopped")
+    return list(chosen.values())

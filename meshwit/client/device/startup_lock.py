@@ -6,13 +6,14 @@ responds.
 
 import contextlib
 import importlib
+import os
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
 from meshwit.client import console
-from meshwit.client.connection.control_client import RunningPeer, find_all
+from meshwit.client.connection.control_client import OtherProtocolError, RunningPeer, find_all
 from meshwit.client.connection.waiting_peers import end_waiting
 from meshwit.client.device.peer_names import sanitize_name
 from meshwit.client.device.peer_thread import TURN_FILE
@@ -20,7 +21,7 @@ from meshwit.client.device.service_handover import wait_for_profile
 from meshwit.client.errors import CommandError
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.peer_options import UpOptions
-from meshwit.peer.control.runtime_file import home_folder, member_folder, profile_folders
+from meshwit.peer.control.runtime_file import RELINK_VARIABLE, home_folder, member_folder, profile_folders
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 
@@ -101,7 +102,12 @@ def _warn_of_others(options: UpOptions) -> None:
     """
     if end_waiting(home_folder(options.home)):
         console.say("stopped the peer that waited in the background: this one takes its place")
-    running = find_all(options.home)[0]
+    running, unusable = find_all(options.home)
+    for other in unusable:
+        # The new peer would silently become a second member. One that restarts has been such a member all along.
+        is_replacement = not (running or options.port or options.new or RELINK_VARIABLE in os.environ)
+        if is_replacement and isinstance(other.error, OtherProtocolError):
+            raise CommandError(other.error.message, "stop it first: meshwit down")
     if running:
         names = ", ".join(sanitize_name(one.mesh.me.name) for one in running)
         verb = "are" if len(running) > 1 else "is"

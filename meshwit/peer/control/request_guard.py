@@ -12,6 +12,9 @@ from typing import Any, Final
 
 import msgspec
 
+from meshwit.peer.control.runtime_file import PROTOCOL_HEADER
+from meshwit.version import PROTOCOL, __version__
+
 Scope = MutableMapping[str, Any]
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -94,6 +97,7 @@ class Guard:
             raise RequestRefused(
                 401, "the token is missing or wrong", "read it from control.json in the peer's profile folder"
             )
+        _check_protocol(scope)
 
     def _is_own_host(self, host: bytes) -> bool:
         return host in self._hosts or any(front.endswith(b"//" + host) for front in self._fronts())
@@ -145,6 +149,18 @@ class OpenGuard(Guard):
 
     def _may_be_linked(self, scope: Scope) -> bool:
         return scope["type"] == "http" and scope["method"] == "GET" and bool(scope["path"] == "/page/")
+
+
+def _check_protocol(scope: Scope) -> None:
+    """Refuse a client with another protocol. Programs may use the documented routes without naming theirs, but the
+    messages of a WebSocket are internal."""
+    named = [value for name, value in scope["headers"] if name == PROTOCOL_HEADER.lower().encode()]
+    if named != [b"%d" % PROTOCOL] and (named or scope["type"] == "websocket"):
+        raise RequestRefused(
+            409,
+            f"the peer of this device runs meshwit {__version__} with protocol {PROTOCOL}, but this program does not",
+            "install that version for it",
+        )
 
 
 def _replay(body: bytes, receive: Receive) -> Receive:

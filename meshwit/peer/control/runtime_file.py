@@ -31,6 +31,10 @@ else:
     start_watch = lazy_module("meshwit.system.start_watch")
 
 FILE_NAME: Final = "control.json"
+PROTOCOL_HEADER: Final = "Meshwit-Protocol"
+"""The header in which a client names its `PROTOCOL`."""
+RELINK_VARIABLE: Final = "MESHWIT_RELINK"
+"""Set while a peer restarts, to the ids of the peers that it was linked to."""
 FILE_BYTES_MAX: Final = 4096
 STARTS_WITHIN_S: Final = 30.0
 """A start usually takes some seconds. Commands wait longer than this only for one that keeps using the processor."""
@@ -46,6 +50,7 @@ class RuntimeFile(msgspec.Struct, frozen=True, omit_defaults=True):
         for_command: the peer ends with the command in which it runs.
         cache: the peer's cache folder, in the encoding of file names. Its clients exchange blobs with it there.
         root: the peer's `mount_tables.identify_root`.
+        protocol: the peer's `PROTOCOL`. This field, like `port`, `token` and `pid`, is frozen.
     """
 
     port: int
@@ -54,6 +59,7 @@ class RuntimeFile(msgspec.Struct, frozen=True, omit_defaults=True):
     for_command: bool = False
     cache: bytes = b""
     root: str = ""
+    protocol: int = 1
 
 
 def home_folder(home: Path | None = None) -> Path:
@@ -144,7 +150,8 @@ def _is_still_starting(folder: Path, after_s: float) -> bool:
     """Wait up to `after_s` for the end of a start, and return whether it continues."""
     until = time.monotonic() + after_s
     while (found := _read(folder)) is not None and not found.port:
-        if found.pid == os.getpid() or not SYSTEM.process_exists(found.pid):
+        # A peer that installs an update starts its successor as a child.
+        if found.pid in (os.getpid(), os.getppid()) or not SYSTEM.process_exists(found.pid):
             break
         if time.monotonic() > until:
             return True

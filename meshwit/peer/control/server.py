@@ -54,6 +54,7 @@ from meshwit.peer.control.views import RoleName
 from meshwit.peer.protocol.timeline import TimelineWindow
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.mount_tables import identify_root
+from meshwit.version import PROTOCOL
 
 _log = logging.getLogger(__name__)
 
@@ -184,6 +185,7 @@ class ControlServer:
                 for_command=self._for_command,
                 cache=os.fsencode(SYSTEM.cache_folder().absolute()),
                 root=identify_root(),
+                protocol=PROTOCOL,
             )
             access = Access(content.token)
             self._shared = SharedPage(self.folder, access, self.limits)

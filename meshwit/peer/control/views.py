@@ -29,7 +29,7 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         me: it is this peer itself.
-        state: `alive`, `suspect`, `dead` or `left`.
+        state: `alive`, `suspect`, `dead` or `left`; `incompatible` if it runs with another protocol.
         score: throughput of its device; 100 is the reference device.
         share: its part of the speed of all living peers, 0 to 1.
         cores: logical cores that it may use.
@@ -40,6 +40,7 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
         battery: charge, 0 to 1.
         seen_s: seconds since it was last heard.
         version: version of its meshwit.
+        protocol: its protocol if that is not this peer's; otherwise None.
         system: operating system for people: `Linux 6.1, x86_64`.
         scores: by class: `cpu.single`, `memory`, `gpu`, ...
         controllers: version of each controller.
@@ -98,6 +99,7 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
     failures: int = 0
     builds: dict[str, str] = {}
     other_builds: list[str] = []
+    protocol: int | None = None
 
 
 class PersonDevice(msgspec.Struct, frozen=True):

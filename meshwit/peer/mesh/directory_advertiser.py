@@ -54,7 +54,7 @@ def capability_key(name: str, value: str | None = None) -> str:
         return ""
     if name in RARE:
         return name
-    if group == "gpu":  # the only key for them that all releases publish
+    if group == "gpu":  # one key finds all devices with a GPU, which are few
         return group
     key = name if value is None else f"{name}={value}"
     encoded = key.encode(errors="replace")

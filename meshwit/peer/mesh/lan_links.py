@@ -42,7 +42,7 @@ class LanLinks:
 
     def watch(self, link: Link) -> None:
         """Handles a link that is new, or has another route."""
-        if self._me < link.peer and link.info.can_move and link.route == "direct" and link not in self._watched:
+        if self._me < link.peer and link.route == "direct" and link not in self._watched:
             self._watched[link] = asyncio.Event()
             self._spawn(self._move(link))
 

@@ -3,8 +3,8 @@
 `score` is in `meshwit.bench.scores`, `rates` in `meshwit.peer.rates.activity_rates`, `jobs` in `job_news`; the rest
 are here.
 
-Every payload is a MessagePack map, so older and newer peers read the fields they know. Remote data is validated
-once, here: strings are truncated and numbers limited to their ranges.
+Every payload is a MessagePack map. Remote data is validated once, here: strings are truncated and numbers limited to
+their ranges.
 """
 
 from math import isfinite
@@ -39,7 +39,6 @@ class MemberProfile(msgspec.Struct, frozen=True):
         chain: certificates, encoded by `meshwit.peer.trust.certificates`.
         device: shared by all peers of one user on one device.
         addresses: device addresses as strings, all with the same port.
-        protocols: lowest and highest supported version.
         system: human-readable, e.g. `Linux 6.1, x86_64`.
         slots: number of concurrent tasks.
         when: when the device may work for others: `always`, `idle`, `plugged-in` or `never`.
@@ -52,7 +51,6 @@ class MemberProfile(msgspec.Struct, frozen=True):
     addresses: tuple[str, ...] = ()
     port: int = 0
     meshwit: str = ""
-    protocols: tuple[int, int] = (1, 1)
     system: str = ""
     capabilities: dict[str, bool | int | float | str] = {}
     controllers: dict[str, str] = {}

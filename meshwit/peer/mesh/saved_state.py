@@ -6,7 +6,7 @@ The files are small and worthless to others; a damaged one counts as missing.
 import contextlib
 import os
 from pathlib import Path
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final
 
 import msgspec
 
@@ -42,8 +42,7 @@ class SavedState(msgspec.Struct, frozen=True):
         when: when it works for others.
         public_addresses: where other networks reach it.
         relay_rate: limit for relaying in Mbit/s; None if unset.
-    environments_bytes: int | None = None
-        never_works: `--when never`. Older releases would discard the whole file if `when` had that value.
+        never_works: another spelling of `--when never` in stored files; `load_state` moves it to `when`.
         environments_bytes: see `UpOptions`.
     """
 
@@ -54,7 +53,7 @@ class SavedState(msgspec.Struct, frozen=True):
     functions: tuple[str, ...] = ()
     freed_name: str = ""
     rests_until: float = 0.0
-    when: Literal["always", "idle", "plugged-in"] = "always"
+    when: When = "always"
     resources: dict[str, int] = {}
     sandbox: bool = False
     sandbox_limits: SandboxLimits | None = None
@@ -62,10 +61,6 @@ class SavedState(msgspec.Struct, frozen=True):
     relay_rate: Annotated[float, msgspec.Meta(ge=0)] | None = None
     environments_bytes: int | None = None
     never_works: bool = False
-
-    def with_when(self, when: When) -> SavedState:
-        """A copy with this `--when` setting."""
-        return msgspec.structs.replace(self, when=self.when if when == "never" else when, never_works=when == "never")
 
     def completed(self, options: UpOptions) -> UpOptions:
         """Fill unset startup options from the saved ones."""
@@ -78,7 +73,7 @@ class SavedState(msgspec.Struct, frozen=True):
             resources=self.resources if options.resources is None else options.resources,
             sandbox=self.sandbox if options.sandbox is None else options.sandbox,
             sandbox_limits=options.sandbox_limits or self.sandbox_limits,
-            when=options.when or ("never" if self.never_works else self.when),
+            when=options.when or self.when,
             public_addresses=self.public_addresses if options.public_addresses is None else options.public_addresses,
             relay_rate=self.relay_rate if options.relay_rate is None else options.relay_rate,
             environments_bytes=(self if options.environments_bytes is None else options).environments_bytes,
@@ -94,6 +89,8 @@ def load_state(folder: Path) -> SavedState:
     return msgspec.structs.replace(
         state,
         name=clean_name(state.name) if state.name else "",
+        when="never" if state.never_works else state.when,
+        never_works=False,
         port=state.port if 0 < state.port < 65536 else 0,
         slots=state.slots if state.slots is not None and state.slots > 0 else None,
     )

@@ -87,7 +87,7 @@ class DeviceWatch:
         before, self._limits = self._limits, limits
         self._when = self._benchmarks.when = limits.when or self._when
         self._rests_until = self._rests_until if limits.rests_until is None else limits.rests_until
-        saved = msgspec.structs.replace(load_state(self._folder).with_when(self._when), rests_until=self._rests_until)
+        saved = msgspec.structs.replace(load_state(self._folder), when=self._when, rests_until=self._rests_until)
         save_state(self._folder, saved)
         self._own.change(when=self._when)
         self._engine.services.worker_service.limit_memory(limits.memory_bytes or 0)

@@ -1,6 +1,6 @@
 """Sealed datagrams: encrypted and authenticated with the mesh's datagram secret. Core.
 
-    version 1 · secret id 8 · sender 20 · salt 4 · counter 8 · kind and payload, encrypted, with a tag of 16
+    protocol 1 · secret id 8 · sender 20 · salt 4 · counter 8 · kind and payload, encrypted, with a tag of 16
 
 The cipher is ChaCha20-Poly1305 (RFC 8439), which also authenticates everything before the ciphertext. Each sender has
 its own key, the BLAKE2b of its id under the secret, so equal counters of two senders do not matter. The nonce is salt
@@ -23,8 +23,10 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
 from meshwit.model.ids import ID_BYTES, PeerId, id_bytes, id_text
+from meshwit.version import PROTOCOL
 
-VERSION: Final = 1
+_PROTOCOL_BYTE: Final = PROTOCOL % 256
+"""A member with another protocol may still hold the secret, so only this keeps it out of gossip and the directory."""
 SECRET_ID_BYTES: Final = 8
 SALT_BYTES: Final = 4
 HEADER_BYTES: Final = 1 + SECRET_ID_BYTES + ID_BYTES + SALT_BYTES + 8
@@ -59,7 +61,7 @@ class Opened(msgspec.Struct, frozen=True):
 
 
 class Rejected(msgspec.Struct, frozen=True):
-    """Any other datagram. `why` is one of `short`, `long`, `version`, `secret`, `own`, `replay`, `forged`."""
+    """Any other datagram. `why` is one of `short`, `long`, `protocol`, `secret`, `own`, `replay`, `forged`."""
 
     why: str
 
@@ -127,7 +129,7 @@ class Sealer:
             raise ValueError("this peer has no secret to seal datagrams with: it is not in a mesh")
         self._counter += 1
         nonce = self._salt + self._counter.to_bytes(8, "big")
-        header = bytes((VERSION,)) + secrets[0].id + self._me + nonce
+        header = bytes((_PROTOCOL_BYTE,)) + secrets[0].id + self._me + nonce
         sealed = self._cipher(secrets[0], self._me).encrypt(nonce, bytes((kind,)) + payload, header)
         return header + sealed
 
@@ -137,8 +139,8 @@ class Sealer:
             return Rejected("short")
         if len(datagram) > DATAGRAM_BYTES_MAX:
             return Rejected("long")
-        if datagram[0] != VERSION:
-            return Rejected("version")
+        if datagram[0] != _PROTOCOL_BYTE:
+            return Rejected("protocol")
         header = datagram[:HEADER_BYTES]
         sender = header[1 + SECRET_ID_BYTES : 1 + SECRET_ID_BYTES + ID_BYTES]
         if sender == self._me:

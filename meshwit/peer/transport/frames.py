@@ -4,7 +4,7 @@ A frame is 4 bytes of length (big-endian, of everything after them), 1 byte of c
 has a limit. A longer frame is an error as soon as its first five bytes have arrived, so none of it is stored. The
 parser has one buffer, for an incomplete frame and a chunk of input: TLS decrypts into it, and payloads are views of it.
 The reader of a large frame can name a target instead, into which TLS decrypts the rest.
-Unknown channels have the common limit and are passed on like others: a newer peer may have more channels.
+This layout is frozen, like the numbers and limits of HANDSHAKE and UPDATE: peers of all protocols use them.
 """
 
 import struct
@@ -27,6 +27,7 @@ class Channel(IntEnum):
     BLOB = 6
     JOIN = 7
     DEVICE = 8
+    UPDATE = 9
     BULLETIN = 12
     NETWORK = 20
     CREDIT = 21
@@ -43,6 +44,7 @@ LIMITS: Final[Mapping[int, int]] = {
     Channel.GOSSIP: 256 * 1024,
     Channel.JOIN: 16 * 1024,
     Channel.DEVICE: 512 * 1024,
+    Channel.UPDATE: 512 * 1024,
     Channel.NETWORK: 4 * 1024,
     Channel.CONTACT: 32 * 1024,
 }

@@ -25,7 +25,7 @@ from meshwit.peer.transport.sockets import SocketAddress, limit_segments, prepar
 _RESOLVED_MAX: Final = 4
 _SIGNIFICANT: Final[tuple[ErrorKind, ...]] = (
     "expelled",
-    "version",
+    "other_protocol",
     "wrong_mesh",
     "identity",
     "protocol",

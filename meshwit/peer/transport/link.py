@@ -240,7 +240,7 @@ class Link:
             return
         handler = self._handlers.get(channel)
         if handler is None:
-            return  # a channel of a newer peer
+            return  # links to outsiders serve only some channels
         try:
             handler(self, payload)
         except Exception:

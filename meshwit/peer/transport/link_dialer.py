@@ -14,14 +14,17 @@ from typing import Any, Final
 
 from meshwit.model.ids import PeerId, peer_id, short_id
 from meshwit.peer.transport.addresses import Address, format_address, is_private
+from meshwit.peer.transport.bridges import Bridges
 from meshwit.peer.transport.connection import Connection
 from meshwit.peer.transport.handshake.factory import HandshakeFactory
+from meshwit.peer.transport.handshake.failures import explain_other_protocol
 from meshwit.peer.transport.handshake.runner import HandshakeRunner
 from meshwit.peer.transport.handshake.states import ClientHandshake, Proved
 from meshwit.peer.transport.happy_eyeballs import pick_failure
 from meshwit.peer.transport.join_stream import JoinStream
 from meshwit.peer.transport.link import Link
 from meshwit.peer.transport.link_errors import DOUBLED, LinkError
+from meshwit.peer.transport.peer_info import PeerInfo
 from meshwit.peer.transport.settings import LinkSettings
 from meshwit.peer.transport.tls_transport import LinkTransport
 
@@ -37,6 +40,7 @@ class LinkDialer:
         handshakes: makes this peer's side of each handshake.
         settings: the time limits.
         links: the links that are up.
+        bridges: takes the connections to members with another protocol.
         gone: by peer, the id of the last connection that was lost.
         connection: makes an outgoing connection; its argument is called when TLS is up.
         established: makes the link of a proved connection, or adds the connection to the existing link.
@@ -49,6 +53,7 @@ class LinkDialer:
         handshakes: HandshakeFactory,
         settings: LinkSettings,
         links: Mapping[PeerId, Link],
+        bridges: Bridges,
         gone: Mapping[PeerId, bytes],
         connection: Callable[[Callable[[Connection], None]], Connection],
         established: Callable[[Connection, Proved], Link],
@@ -58,6 +63,7 @@ class LinkDialer:
         self._handshakes = handshakes
         self._settings = settings
         self._links = links
+        self._bridges = bridges
         self._gone = gone
         self._connection = connection
         self._established = established
@@ -186,18 +192,27 @@ class LinkDialer:
 
         def proved(runner: HandshakeRunner, done: Proved) -> None:
             del self._pending[who]
-            _resolve(result, self._established(connection, done))
+            if done.info.protocol == self._handshakes.protocol:
+                _resolve(result, self._established(connection, done))
+            else:
+                self._bridges.add(connection, done.info)
+                _reject(result, self._describe_other_protocol(done.info))
 
         def failed(error: LinkError) -> None:
-            self._pending.pop(who, None)
+            ended = self._pending.pop(who, None)
+            if ended and (failure := ended[0].failure) and failure.member:
+                self._bridges.on_met(failure.member)
             _reject(result, error)
             if who in self._links:
                 self._links[who].cancel_second_connection()
 
         def may_prove(runner: HandshakeRunner) -> bool:
-            """False if the peer has made a link meanwhile, unless that link is from an earlier start of the peer."""
+            """False if the peer has a link or bridge by now, unless that is from an earlier start of the peer."""
             assert isinstance(runner.handshake, ClientHandshake)
-            link = self._links.get(who)
+            link, bridge = self._links.get(who), self._bridges.get(who)
+            if bridge is not None and bridge.info.instance == runner.handshake.server_instance:
+                runner.give_up(self._describe_other_protocol(bridge.info))
+                return False
             if link is None or link.info.instance != runner.handshake.server_instance:
                 return True
             if upgrades and link.can_upgrade(connection):
@@ -209,6 +224,10 @@ class LinkDialer:
         handshake = self._handshakes.client(certificate, key, "member", self._gone.get(who, b""), connection.replaces)
         runner = HandshakeRunner(connection, handshake, self._settings.handshake_s, proved, failed, may_prove)
         self._pending[who] = runner, result
+
+    def _describe_other_protocol(self, info: PeerInfo) -> LinkError:
+        failure = explain_other_protocol(info.name, info.protocol, self._handshakes.protocol)
+        return LinkError(failure.kind, failure.message, failure.hint, local=True)
 
     def _to_stream(self, connection: Connection, result: asyncio.Future[JoinStream]) -> None:
         def proved(runner: HandshakeRunner, done: Proved) -> None:

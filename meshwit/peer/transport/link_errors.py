@@ -5,12 +5,12 @@ from typing import Final, Literal
 import msgspec
 
 type ErrorKind = Literal[
-    "refused", "timeout", "unreachable", "wrong_mesh", "expelled", "version", "identity", "protocol"
+    "refused", "timeout", "unreachable", "wrong_mesh", "expelled", "other_protocol", "identity", "protocol"
 ]
 """`refused`: the host answers, but no peer listens there. `timeout`: no answer in time. `unreachable`: no route,
 unknown host name, or the connection broke during the handshake. `wrong_mesh`: a peer of another mesh. `expelled`: one
-of the two was expelled. `version`: no common protocol version. `identity`: another peer than expected, or no valid
-certificate. `protocol`: the other side breaks the rules, or speaks another protocol."""
+of the two was expelled. `other_protocol`: the two have different protocol numbers. `identity`: another peer than
+expected, or no valid certificate. `protocol`: the other side breaks the rules, or is not a meshwit peer."""
 
 type EndKind = Literal["goodbye", "closed", "refused", "timeout", "duplicate", "protocol"]
 """`goodbye`: announced by the peer. `closed`: without notice, as when a process is killed. `protocol`: one side broke

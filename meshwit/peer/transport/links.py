@@ -19,6 +19,7 @@ from meshwit.cancel_shield import wait_shielded
 from meshwit.model.ids import PeerId
 from meshwit.model.signed_records import Signer, Verifier
 from meshwit.peer.transport.addresses import Address, in_dialling_order, is_inside, is_neighbour, is_unrouted
+from meshwit.peer.transport.bridges import Bridges
 from meshwit.peer.transport.connection import Connection
 from meshwit.peer.transport.duplicate_keys import IdentityGuard
 from meshwit.peer.transport.frames import Channel
@@ -29,7 +30,7 @@ from meshwit.peer.transport.host_limits import choose_eviction
 from meshwit.peer.transport.join_stream import JoinStream
 from meshwit.peer.transport.link import FrameHandler, Handler, Link, TargetFinder
 from meshwit.peer.transport.link_dialer import LinkDialer
-from meshwit.peer.transport.link_errors import DOUBLED, LinkEnd, LinkError
+from meshwit.peer.transport.link_errors import DOUBLED, ErrorKind, LinkEnd, LinkError
 from meshwit.peer.transport.peer_info import PeerInfo
 from meshwit.peer.transport.redialer import Redialer
 from meshwit.peer.transport.settings import DEFAULTS, LinkSettings
@@ -91,6 +92,7 @@ class Links:
         on_rerouted: called with a link whose route has changed.
         networks: returns the local networks of this device.
         links: the links that are up.
+        bridges: the connections to members with another protocol; see `allow_bridges`.
         duplicates: how often both sides had dialled.
     """
 
@@ -128,12 +130,14 @@ class Links:
         self._finders: dict[int, TargetFinder] = {}
         self._links: dict[PeerId, Link] = {}
         self.links: Mapping[PeerId, Link] = MappingProxyType(self._links)
+        self.bridges = Bridges()
         self._gone: OrderedDict[PeerId, bytes] = OrderedDict()
         self._guard = IdentityGuard(self._links, lambda peer: self.on_double(peer))
         self._dialer = LinkDialer(
             handshakes=self._handshakes,
             settings=settings,
             links=self._links,
+            bridges=self.bridges,
             gone=self._gone,
             connection=lambda ready: self._connection(True, ready),
             established=self._establish,
@@ -152,6 +156,10 @@ class Links:
     def report_to(self, observer: LinkObserver) -> None:
         """Sets the observer. Before that there are no links: this peer only joins a mesh."""
         self._observer = observer
+
+    def allow_bridges(self) -> None:
+        """Bridge to members with another protocol from now on, instead of refusing them."""
+        self._handshakes.can_bridge = True
 
     def _report(self, event: Callable[[LinkObserver], None]) -> None:
         if self._observer is not None:
@@ -232,8 +240,10 @@ class Links:
             while not (linked.done() or direct.done() or peer in self._links):
                 await asyncio.wait((linked, direct), timeout=pause_s, return_when=asyncio.FIRST_COMPLETED)
                 pause_s = min(2 * pause_s, 4 * self._settings.relay_after_s)
-                has_stopped = direct.done() and _is_refusal(direct.exception()) and self._could_redial.get(peer)
-                if not (linked.done() or has_stopped or self._dialer.is_answered(peer)):
+                error = direct.exception() if direct.done() else None
+                has_stopped = _has_kind(error, "refused") and self._could_redial.get(peer)
+                is_answered = _has_kind(error, "other_protocol") or self._dialer.is_answered(peer)
+                if not (linked.done() or has_stopped or is_answered):
                     helped = self._attempt(self.on_unanswered(peer))
                     await asyncio.wait((linked, helped), return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -242,7 +252,7 @@ class Links:
             return self._links[peer]
         if not direct.done():
             raise LinkError("unreachable", "the connection was lost during setup")
-        if _is_refusal(direct.exception()) and not self._could_redial.get(peer, True):
+        if _has_kind(direct.exception(), "refused") and not self._could_redial.get(peer, True):
             # Its router refused, or a device with the same private address did. The peer may well be running.
             raise LinkError("unreachable", "it accepts no connections from this network")
         return direct.result()
@@ -292,7 +302,7 @@ class Links:
     async def move(self, link: Link, addresses: Sequence[Address], within_s: float) -> None:
         """Move a link to a connection to one of these addresses, without losing a message. Raises LinkError.
 
-        The peer must support it (`PeerInfo.can_move`), and must not move the link at the same time.
+        The peer must not move the link at the same time.
         """
         await self._dialer.link(link.peer, addresses, None, within_s, link.connection_id)
 
@@ -431,7 +441,13 @@ class Links:
         def ready(connection: Connection) -> None:
             host = connection.remote[0]
             nearby = connection.is_local = not connection.is_arranged and is_neighbour(host, self.networks())
-            HandshakeRunner(
+
+            def failed(error: LinkError) -> None:
+                _LOG.debug("a connection was refused: %s", error)
+                if runner.failure and runner.failure.claimed:
+                    self.bridges.on_claimed(runner.failure.claimed)
+
+            runner = HandshakeRunner(
                 connection,
                 self._handshakes.server(
                     self._accepts_joins(host), self._guard.refusal_reason, self._can_move, nearby=nearby
@@ -445,11 +461,10 @@ class Links:
             leave()
             if done.purpose == "join":
                 self._on_join_request(runner.connection, done)
+            elif done.info.protocol != self._handshakes.protocol:
+                self.bridges.add(runner.connection, done.info)
             else:
                 self._establish(runner.connection, done)
-
-        def failed(error: LinkError) -> None:
-            _LOG.debug("a connection was refused: %s", error)
 
         return self._connection(False, ready, leave)
 
@@ -461,6 +476,7 @@ class Links:
     def _establish(self, connection: Connection, done: Proved) -> Link:
         """The link of a proved connection: a new one, or the existing one."""
         info = done.info
+        self.bridges.close(info.id)
         connection.parser.only = None
         connection.replaces = done.replaces
         connection.is_local = self._is_local(connection, [host for host, _ in info.addresses])
@@ -569,5 +585,5 @@ class Links:
             stream.close()
 
 
-def _is_refusal(error: BaseException | None) -> bool:
-    return isinstance(error, LinkError) and error.kind == "refused"
+def _has_kind(error: BaseException | None, kind: ErrorKind) -> bool:
+    return isinstance(error, LinkError) and error.kind == kind

@@ -6,7 +6,8 @@ import msgspec
 
 from meshwit.model.ids import PeerId, peer_id
 from meshwit.peer.transport.addresses import Address, normalize_address
-from meshwit.peer.transport.handshake.messages import PROTOCOL, About, Purpose
+from meshwit.peer.transport.handshake.messages import About, Purpose
+from meshwit.version import PROTOCOL
 
 INSTANCE_BYTES: Final = 8
 _NAME_LENGTH_MAX: Final = 64
@@ -26,10 +27,9 @@ class PeerInfo(msgspec.Struct, frozen=True, kw_only=True):
         addresses: where the peer listens.
         datagram_counter: current counter of the peer's datagrams; smaller ones are replays.
         instance: random bytes, new at each start of the program.
-        protocol: version agreed on.
+        protocol: its `PROTOCOL`.
         chain: certificates by which the peer was admitted, judged again at each expulsion; empty for a device that
             wants to join.
-        can_move: it lets the other side move their link to another connection; earlier releases end the link instead.
     """
 
     id: PeerId
@@ -42,14 +42,13 @@ class PeerInfo(msgspec.Struct, frozen=True, kw_only=True):
     instance: bytes = b""
     protocol: int = PROTOCOL
     chain: bytes = b""
-    can_move: bool = False
 
 
 def about_of(info: PeerInfo, purpose: Purpose) -> About:
     """The part of `info` to send: all of it between members, the name alone when a device joins."""
     if purpose == "join":
         return About(info.name)
-    return About(info.name, info.version, info.controllers, info.addresses, info.datagram_counter, can_move=True)
+    return About(info.name, info.version, info.controllers, info.addresses, info.datagram_counter)
 
 
 def proved_info(key: bytes, about: About, instance: bytes, protocol: int, chain: bytes) -> PeerInfo:
@@ -67,7 +66,6 @@ def proved_info(key: bytes, about: About, instance: bytes, protocol: int, chain:
         instance=instance[:INSTANCE_BYTES],
         protocol=protocol,
         chain=chain,
-        can_move=about.can_move,
     )
 
 

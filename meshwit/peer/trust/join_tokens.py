@@ -42,7 +42,7 @@ HOURS_MAX: Final = 24 * 366
 _CHECK_BYTES: Final = 4
 _NAME: Final = "invite"
 _NAME_OF_OWN: Final = "invite-own"
-"""Certificate name of a token for the issuer's same-owner devices. Older releases accept it too."""
+"""Certificate name of a token for the issuer's same-owner devices."""
 
 Address = tuple[str, int]
 

@@ -23,7 +23,7 @@ TOPIC: Final = "person"
 KNOWN_MAX: Final = 256
 """Maximum number of an owner's devices listed in a claim."""
 LISTED_MIN: Final = 8
-"""Beyond this, a claim with `may_omit` is not renewed for a new device. That would cost every pair a message."""
+"""Beyond this, a claim is not renewed for a new device. That would cost every pair a message."""
 OFFERS_MAX: Final = 16
 LEFT_MAX: Final = 64
 """Maximum number of released devices listed in a claim; the latest are kept."""
@@ -58,10 +58,10 @@ class PersonClaim(msgspec.Struct, frozen=True):
         name: the owner's display name.
         vouchers: the first is signed by the owner's key, each later one by the previous device; the last is for the
             claiming device.
-        known: the owner's other known devices, which may run any function here.
+        known: the owner's other known devices, which may run any function here. From `LISTED_MIN` on, it may lack
+            some.
         offers: devices claimed for this owner that have not accepted yet.
         left: released devices, with the time; older vouchers for them are void.
-        may_omit: once `known` has `LISTED_MIN` devices, it may lack those whose claims have this flag too.
     """
 
     person: bytes = b""
@@ -70,7 +70,6 @@ class PersonClaim(msgspec.Struct, frozen=True):
     known: tuple[PeerId, ...] = ()
     offers: dict[PeerId, PersonOffer] = {}
     left: dict[PeerId, int] = {}
-    may_omit: bool = False
 
     @property
     def devices(self) -> tuple[PeerId, ...]:

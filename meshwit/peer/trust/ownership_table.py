@@ -121,12 +121,11 @@ class PersonBook:
 
     def renew(self, published: PersonClaim) -> PersonClaim:
         """The claim to publish, which is the `published` one if that is still sufficient."""
-        claim = msgspec.structs.replace(self.own, may_omit=bool(self._own.person))
+        claim = self.own
         is_sufficient = (
             _is_abridged(published)
             and msgspec.structs.replace(claim, known=published.known) == published
             and all(peer not in self._claims or self.is_own(peer) for peer in published.known)
-            and all(self._claims[peer].may_omit for peer in set(claim.known).difference(published.known))
         )
         return published if is_sufficient else claim
 
@@ -154,7 +153,7 @@ class PersonBook:
         """Record a member's claim. Return the error if it is invalid.
 
         Args:
-            claim: None if the member withdrew it, as older releases do; the device keeps its owner.
+            claim: None if the member withdrew it; the device keeps its owner.
         """
         if peer == self.me:
             return ""
@@ -292,7 +291,7 @@ class PersonBook:
 
 
 def _is_abridged(claim: PersonClaim) -> bool:
-    return claim.may_omit and len(claim.known) >= LISTED_MIN
+    return len(claim.known) >= LISTED_MIN
 
 
 def _weight(claim: PersonClaim) -> tuple[int, bytes]:
@@ -300,4 +299,4 @@ def _weight(claim: PersonClaim) -> tuple[int, bytes]:
 
 
 def _without_lists(claim: PersonClaim) -> PersonClaim:
-    return msgspec.structs.replace(claim, known=(), offers={}, left={}, may_omit=False)
+    return msgspec.structs.replace(claim, known=(), offers={}, left={})

@@ -1,8 +1,8 @@
 """Derive each device's role from its certificates and the signed changes of admins. Core.
 
 **Certificates.** The founder is an admin. Any other device has the role that its certificate names, but at most that
-of its issuer, so a new key gains nothing. Older releases reject certificates with another field, so the role is
-encoded as an expiry date that never comes.
+of its issuer, so a new key gains nothing. The signed form of stored certificates has no field for the role, so it
+is encoded as an expiry date that never comes.
 
 **Changes** override this. Each names the changes that its author knew, and the table replays all of them in one order
 that depends only on the set: senior authors first, each change after those it knew. A change is void if its author

@@ -19,6 +19,7 @@ from meshwit.peer.control.event_stream import as_text
 from meshwit.peer.control.runtime_file import REPORT_AFTER_S, RuntimeFile
 from meshwit.peer.control.server import ControlServer
 from meshwit.system.home import default_folder
+from meshwit.version import PROTOCOL
 from tests.fake_peer import DEN, OTTER, OTTO, FakePeer, ServedPeer
 
 
@@ -152,9 +153,11 @@ def test_lookup_skips_stale_files(tmp_path):
     ended = subprocess.Popen([sys.executable, "-c", ""])
     ended.wait()
     runtime_file.write(tmp_path / "peers" / "1", RuntimeFile(1, "x", ended.pid))  # killed: its process is gone
-    runtime_file.write(tmp_path / "peers" / "2", RuntimeFile(1, "x", os.getpid()))  # the pid is another's: refused
+    runtime_file.write(
+        tmp_path / "peers" / "2", RuntimeFile(1, "x", os.getpid(), protocol=PROTOCOL)
+    )  # the pid is another's: refused
     with ServedPeer(tmp_path, profile="3") as served, ServedPeer(tmp_path / "other") as other:
-        stolen = RuntimeFile(other.client.runtime.port, "x", os.getpid())
+        stolen = RuntimeFile(other.client.runtime.port, "x", os.getpid(), protocol=PROTOCOL)
         runtime_file.write(tmp_path / "peers" / "4", stolen)  # the port is another's by now
         running, silent = find_all(tmp_path)
 

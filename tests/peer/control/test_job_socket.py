@@ -39,6 +39,7 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.job_messages import Pause, Plan, Submit, encode
 from meshwit.peer.control.job_outbox import JobOutbox, ReaderTooSlow
 from meshwit.peer.control.server import ControlLimits
+from meshwit.version import PROTOCOL
 from tests.fake_jobs import EMPTY, FakeJob, FakeJobs, ServedJobs
 from tests.patience import advance_clock
 
@@ -416,7 +417,7 @@ def test_unknown_value_types_are_reported(jobs, tmp_path):
 
 def opened(served: ServedJobs, path: str = "/v1/jobs/run", **more: object):
     runtime = served.client.runtime
-    headers = more.pop("headers", {"Authorization": f"Bearer {runtime.token}"})
+    headers = more.pop("headers", {"Authorization": f"Bearer {runtime.token}", "Meshwit-Protocol": str(PROTOCOL)})
     uri = f"ws://{more.pop('host', '127.0.0.1')}:{runtime.port}{path}"
     opening = connect(
         uri,
@@ -619,3 +620,12 @@ def test_unknown_event_is_skipped():
 
     assert isinstance(message, job_messages.Happened)
     assert job_messages.event_of(message) is None
+
+
+@pytest.mark.parametrize("named", [{}, {"Meshwit-Protocol": str(PROTOCOL + 1)}], ids=["none", "another"])
+def test_client_without_this_protocol_is_refused(served, named):
+    headers = {"Authorization": f"Bearer {served.client.runtime.token}", **named}
+    with pytest.raises(InvalidStatus) as refused, opened(served, headers=headers):
+        pass
+    assert refused.value.response.status_code == 409
+    assert f"protocol {PROTOCOL}" in refused.value.response.body.decode()

@@ -115,7 +115,11 @@ def test_sibling_of_resting_peer_rests(tmp_path):
 
 
 def test_a_meeting_point_remembers_its_options(tmp_path):
-    save_state(tmp_path, SavedState(public_addresses=(("hub.example", 0),), relay_rate=0).with_when("never"))
+    save_state(tmp_path, SavedState(public_addresses=(("hub.example", 0),), relay_rate=0, when="never"))
     options = load_state(tmp_path).completed(UpOptions())
     assert (options.when, options.public_addresses, options.relay_rate) == ("never", (("hub.example", 0),), 0)
-    assert load_state(tmp_path).with_when("idle").completed(UpOptions()).when == "idle"
+
+
+def test_stored_flag_for_never_is_read(tmp_path):
+    (tmp_path / FILE).write_text('{"when": "idle", "never_works": true}')
+    assert load_state(tmp_path) == SavedState(when="never")

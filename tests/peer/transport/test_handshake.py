@@ -113,29 +113,61 @@ def test_join_handshake_exchanges_no_chains():
     assert isinstance(end, Proved) and (end.purpose, end.info.id) == ("join", A.id)
 
 
-def test_highest_common_version_is_chosen():
-    to_client, to_server = talk(client(protocols=(1, 3)), server(protocols=(2, 7)))
-    assert (to_client.info.protocol, to_server.info.protocol) == (3, 3)
+def client_of(protocol, **more):
+    return client(says=about(A, name="attic", protocol=protocol), **more)
 
 
-@pytest.mark.parametrize(
-    ("ours", "theirs", "hint"),
-    [((1, 1), (2, 3), "update meshwit on this device"), ((2, 3), (1, 1), "update meshwit on that device")],
-)
-def test_version_mismatch_has_hint(ours, theirs, hint):
-    to_client, to_server = talk(client(protocols=ours), server(protocols=theirs, says=about(B, name="den")))
-    assert (to_client.kind, to_server.kind) == ("version", "version")
-    assert "peer `den` speaks protocol" in to_client.message
-    assert hint in to_client.hint
+def server_of(protocol, **more):
+    return server(says=about(B, name="den", protocol=protocol), **more)
 
 
-def test_unknown_fields_are_ignored_missing_ones_have_defaults():
-    """A newer peer sends more fields, an older one fewer."""
-    one, other = client(), server()
-    hello = msgspec.msgpack.decode(sent(one.start())[0])
-    assert outcome(other.receive(msgspec.msgpack.encode({**hello, "later": [1, 2, 3]}))) is None
-    del hello["version"], hello["instance"]
-    assert outcome(server().receive(msgspec.msgpack.encode(hello))) is None
+@pytest.mark.parametrize(("ours", "theirs"), [(5, 6), (6, 5)])
+def test_members_with_different_protocols_prove_themselves_for_a_bridge(ours, theirs):
+    to_client, to_server = talk(client_of(ours, can_bridge=True), server_of(theirs, can_bridge=True))
+    assert (to_client.info.name, to_client.info.protocol) == ("den", theirs)
+    assert (to_server.info.name, to_server.info.protocol) == ("attic", ours)
+
+
+@pytest.mark.parametrize(("ours", "theirs", "outdated"), [(5, 6, "this device"), (6, 5, "den")])
+@pytest.mark.parametrize(("asks", "offers"), [(False, False), (False, True), (True, False)])
+def test_other_protocol_is_refused_without_a_bridge(ours, theirs, outdated, asks, offers):
+    to_client, to_server = talk(client_of(ours, can_bridge=asks), server_of(theirs, can_bridge=offers))
+    assert to_client.kind == to_server.kind == "other_protocol"
+    assert to_client.message == f"den uses protocol {theirs} of meshwit, and this device uses protocol {ours}"
+    assert to_client.hint == f"install a newer meshwit on {outdated}"
+    assert (to_server.claimed, to_server.member, to_client.member) == (A.id, None, None)
+
+
+def test_device_with_another_protocol_cannot_join():
+    joiner = client_of(5, authority=ListedAuthority(A, "none"), purpose="join", can_bridge=True)
+    to_client, to_server = talk(joiner, server_of(6, joins=True, can_bridge=True))
+    assert to_client.kind == to_server.kind == "other_protocol" and to_server.claimed is None
+
+
+def test_attack_bridge_without_membership():
+    authority = ListedAuthority(A)
+    authority.chain = b"member of other"
+    to_client, to_server = talk(client_of(5, authority=authority, can_bridge=True), server_of(6, can_bridge=True))
+    assert to_client.kind == to_server.kind == "identity"
+
+
+def test_handshake_is_frozen():
+    """Peers of every protocol must read these bytes. Only a new field with a default may change them."""
+    one, other = client_of(5, can_bridge=True), server_of(6, can_bridge=True)
+    (hello,) = sent(one.start())
+    (challenge,) = sent(other.receive(hello))
+    (proof,) = sent(one.receive(challenge))
+    (ready,) = sent(other.receive(proof))
+    (refusal,) = sent(server_of(6).receive(hello))
+    assert (
+        hashlib.sha256(hello + challenge + proof + ready + refusal).hexdigest()[:32]
+        == "949458ee30355faa8dd2bc947a77bcf0"
+    )
+
+
+def test_unknown_fields_are_ignored():
+    hello = msgspec.msgpack.decode(sent(client().start())[0])
+    assert outcome(server().receive(msgspec.msgpack.encode({**hello, "later": [1, 2, 3]}))) is None
 
 
 # --- attacks -----------------------------------------------------------------------------------------------------
@@ -222,15 +254,16 @@ def test_attack_signature_of_the_other_side():
     assert outcome(other.receive(mirrored)).kind == "identity"
 
 
-def test_attack_narrowed_versions():
-    """Both sides sign the range in the Hello, so a change in between is noticed."""
-    one, other = client(protocols=(1, 3)), server(protocols=(1, 3))
+def test_attack_changed_protocol():
+    """Both numbers are signed, so a change in between is noticed."""
+    one, other = client_of(5), server_of(6)
     hello = msgspec.msgpack.decode(sent(one.start())[0])
-    (challenge,) = sent(other.receive(msgspec.msgpack.encode({**hello, "protocol_max": 1})))
+    (challenge,) = sent(other.receive(msgspec.msgpack.encode({**hello, "protocol": 6})))
     assert outcome(one.receive(challenge)).message == "the server's signature is wrong"
-    one = client()
-    offered = msgspec.msgpack.decode(sent(server().receive(sent(one.start())[0]))[0])
-    assert "not offered" in outcome(one.receive(msgspec.msgpack.encode({**offered, "protocol": 9}))).message
+    one = client_of(5, can_bridge=True)
+    offered = msgspec.msgpack.decode(sent(server_of(6, can_bridge=True).receive(sent(one.start())[0]))[0])
+    changed = msgspec.msgpack.encode({**offered, "protocol": 5})
+    assert outcome(one.receive(changed)).message == "the server's signature is wrong"
 
 
 def test_attack_own_key():

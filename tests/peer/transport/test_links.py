@@ -72,7 +72,7 @@ def test_moved_link_loses_no_message(tmp_path, dialler):
                     await moving
                 for peer in both:
                     await peer.until(lambda each=peer: len(each.got) == len(sent))
-            assert link.info.can_move and back.connection_id == link.connection_id
+            assert back.connection_id == link.connection_id
             for peer in both:
                 assert [payload for _, payload in peer.got] == sent and not peer.downs()
 

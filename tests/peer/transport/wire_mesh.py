@@ -12,6 +12,7 @@ from meshwit.peer.transport.peer_info import PeerInfo
 from meshwit.peer.transport.tls import make_certificate
 from meshwit.peer.transport.tls_transport import TlsTransport
 from meshwit.peer.trust.keys import DeviceKey, verify
+from meshwit.version import PROTOCOL
 from tests.patience import run_steadily
 
 LOOPBACK = ("127.0.0.1",)
@@ -53,6 +54,7 @@ class TestPeer:
         self.certfile, self.keyfile = write_tls(folder, self.key)
         self.settings = settings or LinkSettings()
         self.port = 0
+        self.protocol = PROTOCOL
         self.events: list[tuple] = []
         self.got: list[tuple[PeerId, bytes]] = []
         self.failed: list[LinkError] = []
@@ -97,6 +99,7 @@ class TestPeer:
             key=self.key.public_key,
             name=self.name,
             version="0.1.0",
+            protocol=self.protocol,
             controllers={"grid": "1"},
             addresses=(("127.0.0.1", self.port),) if self.port else (),
         )

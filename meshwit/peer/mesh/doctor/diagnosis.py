@@ -428,8 +428,8 @@ def _check_versions(observed: Observations) -> Iterator[Finding]:
     more = len(others) - DIALLED_SHOWN_MAX
     yield Finding(
         what=f"version: {observed.version} here; {shown}{f' and {more} more differ' if more > 0 else ''}",
-        why="they work together where they can",
-        do="update meshwit where it is older, from the source that it was installed from",
+        why="they use the same protocol, and so work together",
+        do="on the device with the newest version: meshwit update",
     )
 
 

@@ -19,7 +19,7 @@ from meshwit.peer.transport.addresses import Address, normalize_address
 SERVICE: Final = "_meshwit._tcp.local."
 MESH_FIELD: Final = "m"
 ADDRESSES_MAX: Final = 16
-"""Addresses of one sighting. Earlier releases announce up to 12, of which only the last may be on this network."""
+"""Addresses of one sighting. Lower may drop the only one that is on this network."""
 SIGHTINGS_MAX: Final = 256
 OWN_MAX: Final = 32
 NEWS_BURST: Final = 256

@@ -1,7 +1,4 @@
-"""Publish, verify and save who owns this device and each member. Shell.
-
-Claims spread by gossip, which relays records of any topic; older releases relay but ignore them.
-"""
+"""Publish, verify and save who owns this device and each member. Shell."""
 
 import asyncio
 import os

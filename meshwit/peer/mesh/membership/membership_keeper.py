@@ -128,7 +128,8 @@ class MembershipKeeper:
     @property
     def secret_is_stale(self) -> bool:
         """True if an expelled peer may know the newest secret."""
-        # Older releases apply refused expulsions too, and would replace each other secret in turn.
+        # Members that learned of a demotion later have applied an expulsion that is refused here. Without this
+        # exception, they and this peer would replace each other's secret in turn.
         theirs = with_expulsions(self.membership, self._refused, verify)
         return secret_is_stale(self.membership) and secret_is_stale(theirs)
 

@@ -35,6 +35,7 @@ class HandshakeFactory:
         self._authority = authority
         self._info = info
         self._verify = verify
+        self.can_bridge = False
 
     def client(
         self, certificate: bytes, server_key: bytes, purpose: Purpose, gone: bytes = b"", replaces: bytes = b""
@@ -50,6 +51,7 @@ class HandshakeFactory:
             purpose=purpose,
             gone=gone,
             replaces=replaces,
+            can_bridge=self.can_bridge and purpose == "member",
         )
 
     def server(
@@ -71,7 +73,13 @@ class HandshakeFactory:
             refuses=refuses,
             can_move=can_move,
             nearby=nearby,
+            can_bridge=self.can_bridge,
         )
+
+    @property
+    def protocol(self) -> int:
+        """The protocol of this peer."""
+        return self._info().protocol
 
     def _local_info(self) -> PeerInfo:
         return msgspec.structs.replace(self._info(), id=self.me, key=self.key, instance=self.instance)

@@ -2,24 +2,33 @@
 
 import msgspec
 
+from meshwit.model.ids import PeerId
 from meshwit.peer.transport.handshake.messages import Refusal
 from meshwit.peer.transport.link_errors import ErrorKind
-from meshwit.peer.transport.peer_info import printable
+from meshwit.peer.transport.peer_info import PeerInfo, printable
 
 
 class HandshakeFailed(msgspec.Struct, frozen=True):
-    """The handshake failed: close the connection once everything queued is sent. `local`: this side has refused."""
+    """The handshake failed: close the connection once everything queued is sent.
+
+    Attributes:
+        local: this side has refused.
+        member: the server, if it has proved to be a member with another protocol.
+        claimed: the client, if it claims to be such a member. It knows the mesh, but has proved nothing.
+    """
 
     kind: ErrorKind
     message: str
     hint: str = ""
     local: bool = False
+    member: PeerInfo | None = None
+    claimed: PeerId | None = None
 
 
-def refused_by_peer(refusal: Refusal, protocols: tuple[int, int]) -> HandshakeFailed:
-    """The failure after a refusal by the other side; `protocols` are the first and last version spoken here."""
-    if refusal.code == "version":
-        return version_failure(refusal.name, (refusal.protocol_min, refusal.protocol_max), protocols)
+def refused_by_peer(refusal: Refusal, protocol: int) -> HandshakeFailed:
+    """The failure after a refusal by the other side; `protocol` is that of this side."""
+    if refusal.code == "other_protocol":
+        return explain_other_protocol(refusal.name, refusal.protocol, protocol)
     text = printable(refusal.message, 200) or "no reason given"
     peer = printable(refusal.name) or "the peer"
     match refusal.code:
@@ -37,17 +46,11 @@ def refused_by_peer(refusal: Refusal, protocols: tuple[int, int]) -> HandshakeFa
             return HandshakeFailed("protocol", f"{peer} refuses: {text}")
 
 
-def version_failure(name: str, theirs: tuple[int, int], ours: tuple[int, int]) -> HandshakeFailed:
-    """The failure of two peers without a common version: it names the device that must be updated."""
-    peer = f"peer `{printable(name)}`" if printable(name) else "the peer"
-    this_one_is_older = theirs[0] > ours[1]
+def explain_other_protocol(name: str, theirs: int, ours: int) -> HandshakeFailed:
+    """The failure of two peers whose protocols differ. It names the device that must be updated."""
+    peer = printable(name) or "the other device"
     return HandshakeFailed(
-        "version",
-        f"{peer} speaks {_range(theirs)}, this device {_range(ours)}",
-        f"update meshwit on {'this device' if this_one_is_older else 'that device'}",
+        "other_protocol",
+        f"{peer} uses protocol {theirs} of meshwit, and this device uses protocol {ours}",
+        f"install a newer meshwit on {'this device' if theirs > ours else peer}",
     )
-
-
-def _range(versions: tuple[int, int]) -> str:
-    low, high = versions
-    return f"protocol {high}" if low == high else f"protocols {low} to {high}"

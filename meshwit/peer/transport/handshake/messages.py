@@ -1,22 +1,19 @@
 """The messages of the handshake, as MessagePack maps. Core.
 
-Unknown fields are ignored, and missing ones have defaults. New fields need a default, and no field changes its type.
-`Hello` and `Refusal` must stay readable for ever: without them peers cannot compare versions.
+They are frozen: peers of any two protocols must be able to prove who they are, and to compare their numbers. Unknown
+fields are ignored, so a new field needs a default. No field may go, or change its type or meaning.
 """
 
 from typing import Annotated, Final, Literal
 
 import msgspec
 
-PROTOCOL_MIN: Final = 1
-PROTOCOL: Final = 1
-"""This peer speaks the versions from PROTOCOL_MIN to PROTOCOL."""
 NONCE_BYTES: Final = 32
 
 type Purpose = Literal["member", "join"]
 type _Key = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
 type _Nonce = Annotated[bytes, msgspec.Meta(min_length=NONCE_BYTES, max_length=NONCE_BYTES)]
-type _Version = Annotated[int, msgspec.Meta(ge=0, le=65535)]
+type _Protocol = Annotated[int, msgspec.Meta(ge=0, le=65535)]
 
 
 class About(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -27,31 +24,35 @@ class About(msgspec.Struct, frozen=True, omit_defaults=True):
     controllers: dict[str, str] = {}
     addresses: tuple[tuple[str, int], ...] = ()
     datagram_counter: int = 0
-    can_move: bool = False
 
 
 class Hello(msgspec.Struct, frozen=True, tag="hello", tag_field="type"):
-    """Opens the handshake. `mesh` is the hash of the client's mesh under `nonce`; empty if the client wants to join."""
+    """Opens the handshake.
+
+    Attributes:
+        mesh: the hash of the client's mesh under `nonce`; empty if the client wants to join.
+        can_bridge: if the protocols differ, the client wants a bridge instead of a refusal.
+    """
 
     key: _Key
     nonce: _Nonce
     purpose: Purpose = "member"
     mesh: bytes = b""
-    protocol_min: _Version = 1
-    protocol_max: _Version = 1
-    version: str = ""
+    protocol: _Protocol = 1
     instance: bytes = b""
+    can_bridge: bool = False
 
 
 class Challenge(msgspec.Struct, frozen=True, tag="challenge", tag_field="type"):
-    """Selects the version and authenticates the server."""
+    """Authenticates the server. `protocol` and `can_bridge` are the server's."""
 
     key: _Key
     nonce: _Nonce
     signature: bytes
-    protocol: _Version = 1
+    protocol: _Protocol = 1
     chain: bytes = b""
     instance: bytes = b""
+    can_bridge: bool = False
 
 
 class Proof(msgspec.Struct, frozen=True, tag="proof", tag_field="type"):
@@ -75,12 +76,11 @@ class HandshakeAccepted(msgspec.Struct, frozen=True, tag="ready", tag_field="typ
 
 
 class Refusal(msgspec.Struct, frozen=True, tag="refusal", tag_field="type"):
-    """Rejects the other side. `code` is an error kind; unknown ones, from newer peers, count as `protocol`."""
+    """Rejects the other side. `code` is an error kind; with an unknown one, the other side only shows `message`."""
 
     code: str = "protocol"
     message: str = ""
-    protocol_min: _Version = 0
-    protocol_max: _Version = 0
+    protocol: _Protocol = 1
     name: str = ""
 
 

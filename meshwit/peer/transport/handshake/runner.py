@@ -43,6 +43,7 @@ class HandshakeRunner:
         self.handshake = handshake
         self.proof_sent = False
         self.over = False
+        self.failure: HandshakeFailed | None = None
         self._proved = proved
         self._failed = failed
         self._may_prove = may_prove
@@ -85,6 +86,7 @@ class HandshakeRunner:
                     self.connection.id = self.handshake.connection_id
                     self._proved(self, effect)
                 case HandshakeFailed(kind, message, hint, local):
+                    self.failure = effect
                     self._fail(LinkError(kind, message, hint, local=local))  # first: closing may report the end
                     self.connection.finish()
                 case _ as never:

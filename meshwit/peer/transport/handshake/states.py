@@ -1,21 +1,24 @@
 """The handshake by which two peers prove their keys and their membership to each other. Core.
 
     client                                        server
-    Hello     versions, purpose, key, hash, nonce  ->
-                                              <-   Challenge   version, key, nonce, chain, signature
+    Hello     protocol, purpose, key, hash, nonce  ->
+                                              <-   Challenge   protocol, key, nonce, chain, signature
     Proof     chain, signature, about              ->
                                               <-   Ready       about
     (at any step)                             <->  Refusal     code, message
 
 It runs inside TLS 1.3. The TLS certificate holds the server's device key, and TLS does not verify it. Each signature
-covers a label for its side, the agreed version, both nonces, both keys, the SHA-256 of the server's certificate, a hash
-of the mesh id that both know, and the Hello as it was sent. So a proof is valid on this one connection: it cannot be
-replayed (the other nonce differs), relayed to or through a third peer (its certificate differs) or moved to another
-mesh, and nobody in between can narrow the range of versions.
+covers a label for its side, the server's protocol, both nonces, both keys, the SHA-256 of the server's certificate, a
+hash of the mesh id that both know, and the Hello as it was sent. So a proof is valid on this one connection: it cannot
+be replayed (the other nonce differs), relayed to or through a third peer (its certificate differs) or moved to another
+mesh, and nobody in between can change a protocol number.
 
 The server shows its chain only to a client that knows the mesh: an outsider sees a device key and, as a server, a
 salted hash of the mesh id. The client shows its chain only to a server that has proved membership. A device that wants
 to join proves its key alone, and is shown no chain.
+
+Two members whose protocols differ complete the handshake if both can bridge; see `transport.bridges`. Any other pair
+with different protocols is refused.
 """
 
 import hashlib
@@ -28,11 +31,9 @@ import msgspec
 
 from meshwit.model.ids import PeerId, peer_id
 from meshwit.model.signed_records import Signer, Verifier
-from meshwit.peer.transport.handshake.failures import HandshakeFailed, refused_by_peer, version_failure
+from meshwit.peer.transport.handshake.failures import HandshakeFailed, explain_other_protocol, refused_by_peer
 from meshwit.peer.transport.handshake.messages import (
     NONCE_BYTES,
-    PROTOCOL,
-    PROTOCOL_MIN,
     About,
     Challenge,
     HandshakeAccepted,
@@ -130,7 +131,7 @@ class _HandshakeSide:
         about: PeerInfo,
         certificate: bytes,
         nonce: bytes,
-        protocols: tuple[int, int],
+        can_bridge: bool,
         state: HandshakeState,
     ) -> None:
         if len(nonce) != NONCE_BYTES:
@@ -142,7 +143,7 @@ class _HandshakeSide:
         self._shown_name = about.name
         self._certificate = hashlib.sha256(certificate).digest()
         self._nonce = nonce
-        self._protocols = protocols
+        self._can_bridge = can_bridge
 
     def receive(self, payload: bytes) -> list[Effect]:
         """Handles a payload of the HANDSHAKE channel."""
@@ -157,7 +158,7 @@ class _HandshakeSide:
                 return self._advance(message)
             case Refusal():
                 self.state = HandshakeState.FAILED
-                return [refused_by_peer(message, self._protocols)]
+                return [refused_by_peer(message, self._info.protocol)]
             case _ as never:
                 assert_never(never)
 
@@ -173,10 +174,20 @@ class _HandshakeSide:
         """Fails, and notifies the other side unless the handshake is over; `message` must make sense to both."""
         over = self.state in (HandshakeState.FAILED, HandshakeState.PROVED)
         self.state = HandshakeState.FAILED
-        low, high = self._protocols
-        refusal = Refusal(kind, message, low, high, self._shown_name)
+        refusal = Refusal(kind, message, self._info.protocol, self._shown_name)
         failed = HandshakeFailed(kind, message, hint, local=True)
         return [*([] if over else [SendPayload(_ENCODER.encode(refusal))]), failed]
+
+    def _refuse_protocol(
+        self, theirs: int, *, member: PeerInfo | None = None, claimed: PeerId | None = None
+    ) -> list[Effect]:
+        self.state = HandshakeState.FAILED
+        ours = self._info.protocol
+        for_them = explain_other_protocol(self._shown_name, ours, theirs)
+        refusal = Refusal(for_them.kind, f"{for_them.message}: {for_them.hint}", ours, self._shown_name)
+        failed = explain_other_protocol("", theirs, ours)
+        failed = msgspec.structs.replace(failed, local=True, member=member, claimed=claimed)
+        return [SendPayload(_ENCODER.encode(refusal)), failed]
 
     def _refuse_non_member(self, why: str) -> list[Effect]:
         kind: ErrorKind = "expelled" if "expelled" in why else "unreachable" if why == CHECKING else "identity"
@@ -198,24 +209,22 @@ class ClientHandshake(_HandshakeSide):
         purpose: Purpose = "member",
         gone: bytes = b"",
         replaces: bytes = b"",
-        protocols: tuple[int, int] = (PROTOCOL_MIN, PROTOCOL),
+        can_bridge: bool = False,
     ) -> None:
-        super().__init__(authority, verify, about, certificate, nonce, protocols, HandshakeState.AWAIT_CHALLENGE)
+        super().__init__(authority, verify, about, certificate, nonce, can_bridge, HandshakeState.AWAIT_CHALLENGE)
         self._gone = gone
         self._replaces = replaces
         self._purpose: Purpose = purpose
         self._server_key = server_key
         self._challenge: Challenge | None = None
-        low, high = protocols
         hello = Hello(
             key=authority.signer.public_key,
             nonce=nonce,
             purpose=purpose,
             mesh=authority.mesh_hash(nonce) if purpose == "member" else b"",
-            protocol_min=low,
-            protocol_max=high,
-            version=about.version,
+            protocol=about.protocol,
             instance=about.instance,
+            can_bridge=can_bridge,
         )
         self._hello = _ENCODER.encode(hello)
 
@@ -234,10 +243,7 @@ class ClientHandshake(_HandshakeSide):
         return [Proved(info, self._purpose, replaces=self._replaces)]
 
     def _prove(self, challenge: Challenge) -> list[Effect]:
-        low, high = self._protocols
         signer = self._authority.signer
-        if not low <= challenge.protocol <= high:
-            return self._refuse("protocol", f"protocol {challenge.protocol} was not offered")
         if challenge.key != self._server_key:
             return self._refuse("identity", "the device key is not the one of the TLS certificate")
         if challenge.key == signer.public_key:
@@ -259,6 +265,9 @@ class ClientHandshake(_HandshakeSide):
             why = self._authority.admits(challenge.chain, challenge.key)
             if why:
                 return self._refuse_non_member(why)
+        if challenge.protocol != self._info.protocol and not (self._can_bridge and challenge.can_bridge):
+            server = proved_info(challenge.key, About(), challenge.instance, challenge.protocol, challenge.chain)
+            return self._refuse_protocol(challenge.protocol, member=server if self._purpose == "member" else None)
         self.state = HandshakeState.AWAIT_READY
         self._challenge = challenge
         chain = self._authority.chain if self._purpose == "member" else b""
@@ -285,6 +294,7 @@ class ServerHandshake(_HandshakeSide):
         joins: lets devices join through it.
         refuses: returns the reason to refuse a member, by its id and `PeerInfo.instance`; empty if there is none.
         can_move: returns whether the link to a member can now leave the connection with that id.
+        can_bridge: accepts a member with another protocol.
     """
 
     def __init__(
@@ -299,15 +309,14 @@ class ServerHandshake(_HandshakeSide):
         nearby: bool = True,
         refuses: Callable[[PeerId, bytes], str] = lambda _peer, _instance: "",
         can_move: Callable[[PeerId, bytes], bool] = lambda _peer, _connection: False,
-        protocols: tuple[int, int] = (PROTOCOL_MIN, PROTOCOL),
+        can_bridge: bool = False,
     ) -> None:
-        super().__init__(authority, verify, about, certificate, nonce, protocols, HandshakeState.AWAIT_HELLO)
+        super().__init__(authority, verify, about, certificate, nonce, can_bridge, HandshakeState.AWAIT_HELLO)
         self._refuses = refuses
         self._can_move = can_move
         self._joins = joins
         self._shown_name = about.name if nearby else ""
         self._hello: Hello | None = None
-        self._protocol = 0
         self._signed = b""
         self._raw = b""
 
@@ -328,22 +337,19 @@ class ServerHandshake(_HandshakeSide):
         return self._admit(self._hello, message)
 
     def _challenge(self, hello: Hello) -> list[Effect]:
-        low, high = self._protocols
         signer = self._authority.signer
-        self._protocol = min(high, hello.protocol_max)
-        if self._protocol < max(low, hello.protocol_min):
-            failed = version_failure("", (hello.protocol_min, hello.protocol_max), self._protocols)
-            return self._refuse(failed.kind, failed.message, failed.hint)
         member = hello.purpose == "member"
         if member and not hmac.compare_digest(hello.mesh, self._authority.mesh_hash(hello.nonce)):
             return self._refuse("wrong_mesh", "this peer belongs to another mesh")
+        if hello.protocol != self._info.protocol and not (member and self._can_bridge and hello.can_bridge):
+            return self._refuse_protocol(hello.protocol, claimed=peer_id(hello.key) if member else None)
         if not member and not self._joins:
             return self._refuse("protocol", "no devices may join here now")
         if hello.key == signer.public_key:
             return self._refuse("identity", "the address leads to this device itself")
         mesh = self._authority.mesh_hash(hello.nonce + self._nonce) if member else _NO_MESH
         self._signed = signed_bytes(
-            protocol=self._protocol,
+            protocol=self._info.protocol,
             client_nonce=hello.nonce,
             server_nonce=self._nonce,
             client_key=hello.key,
@@ -358,9 +364,10 @@ class ServerHandshake(_HandshakeSide):
             key=signer.public_key,
             nonce=self._nonce,
             signature=signer.sign(_SERVER_LABEL + self._signed),
-            protocol=self._protocol,
+            protocol=self._info.protocol,
             chain=self._authority.chain if member else b"",
             instance=self._info.instance,
+            can_bridge=self._can_bridge,
         )
         return [SendPayload(_ENCODER.encode(challenge))]
 
@@ -376,7 +383,7 @@ class ServerHandshake(_HandshakeSide):
                 return self._refuse("unreachable", CANNOT_MOVE)
         self.state = HandshakeState.PROVED
         chain = proof.chain if member else b""
-        info = proved_info(hello.key, proof.about, hello.instance, self._protocol, chain)
+        info = proved_info(hello.key, proof.about, hello.instance, hello.protocol, chain)
         about = about_of(self._info, hello.purpose) if member else About(self._shown_name)
         return [
             SendPayload(_ENCODER.encode(HandshakeAccepted(about))),

@@ -1,6 +1,6 @@
 """Messages on the NETWORK channel, as MessagePack maps. Core.
 
-Older peers ignore the channel. A peer shows that it knows it by sending a `PathStatus` on each new link.
+Each peer sends a `PathStatus` on each new link.
 """
 
 from collections.abc import Iterable
@@ -105,7 +105,7 @@ _MALFORMED: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 
 
 def decode(payload: bytes) -> Message | None:
-    """Decode a message; None if it is malformed or from a newer release."""
+    """Decode a message; None if it is malformed."""
     with suppress(*_MALFORMED):
         return _DECODER.decode(payload)
     return None

@@ -76,7 +76,7 @@ class Traversal:
 
     Attributes:
         reachability: this device's addresses; call `refresh` after changing it.
-        statuses: the latest status of each linked member that knows this protocol.
+        statuses: the latest status of each linked member.
     """
 
     def __init__(self, me: PeerId, links: Links, members: MemberFacts, spawn: Spawn) -> None:

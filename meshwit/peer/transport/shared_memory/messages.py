@@ -1,7 +1,6 @@
 """Messages between two linked peers that may share a device, one for each frame of Channel.DEVICE. Core.
 
 Each side offers its folder, and proves that the folder is its own. A peer that can read there proves that in turn.
-Peers of an earlier version do not have this channel, and ignore its frames.
 """
 
 import hashlib

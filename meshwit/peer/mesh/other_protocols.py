@@ -1,0 +1,169 @@
+"""Tracks the running members whose protocol differs from this peer's, and says what joins them again. Shell.
+
+Gossip does not reach them, so all that is known of one comes from a handshake with it.
+"""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+
+from meshwit.model.display_text import list_some
+from meshwit.model.ids import PeerId, short_id
+from meshwit.peer.control.views import Finding, PeerView
+from meshwit.peer.mesh.address_book import PEERS_MAX
+from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
+from meshwit.peer.mesh.owner_notices import Notices
+from meshwit.peer.transport.addresses import Address
+from meshwit.peer.transport.links import LinkError, Links, PeerInfo
+from meshwit.peer.trust.certificates import decode_chain
+from meshwit.peer.trust.profile_marks import OTHER_PROTOCOL_FILE
+from meshwit.version import PROTOCOL, __version__
+
+INCOMPATIBLE: Final = "incompatible"
+"""The `PeerView.state` of such a member."""
+DIAL_EVERY_S: Final = 15.0
+"""Interval at which those without a bridge are dialled. Higher lists one for longer after it has stopped."""
+DIALS_MAX: Final = 8
+"""Dials in one round; further members wait for the next."""
+_RESTART: Final = "then run `meshwit down` and `meshwit up`"
+
+
+class OtherProtocols:
+    """The members with another protocol that this peer has met since its start.
+
+    Args:
+        addresses_of: returns where a member may listen; empty if it is unknown or expelled.
+        known_name: returns the name under which a member was last seen; empty if it is unknown.
+        is_own: returns whether a member has the same owner as this device.
+        spawn: runs a coroutine while the peer lives.
+    """
+
+    def __init__(
+        self,
+        keeper: MembershipKeeper,
+        links: Links,
+        notices: Notices,
+        *,
+        addresses_of: Callable[[PeerId], Sequence[Address]],
+        known_name: Callable[[PeerId], str],
+        is_own: Callable[[PeerId], bool],
+        spawn: Callable[[Coroutine[Any, Any, object]], None],
+    ) -> None:
+        self._keeper = keeper
+        self._links = links
+        self._notices = notices
+        self._addresses_of = addresses_of
+        self._known_name = known_name
+        self._is_own = is_own
+        self._spawn = spawn
+        self._met: dict[PeerId, PeerInfo] = {}
+        self._has_met = asyncio.Event()
+        self._reported: set[str] = set()
+        self.running: dict[PeerId, PeerInfo] = {}
+
+    def start(self) -> None:
+        """Accept bridges from now on."""
+        bridges = self._links.bridges
+        bridges.on_met, bridges.on_closed, bridges.on_claimed = self._add, self._mark_absent, self._dial_back
+        self._links.allow_bridges()
+        self._keeper.on_change.append(lambda _: self._drop_expelled())
+        self._report()
+        self._spawn(self._keep_dialling())
+
+    def forget(self, peer: PeerId) -> None:
+        """Stop tracking a member, because it is linked or expelled."""
+        self._met.pop(peer, None)
+        self._mark_absent(peer)
+
+    def describe(self, view: PeerView) -> PeerView:
+        """Add what is known here to the view of a device."""
+        if (info := self.running.get(PeerId(view.id))) is None:
+            return view
+        return msgspec.structs.replace(
+            view,
+            name=info.name,
+            state=INCOMPATIBLE,
+            protocol=info.protocol,
+            version=info.version,
+            seen_s=None,
+            note=f"uses protocol {info.protocol}: {self._advise(info)}",
+        )
+
+    def _add(self, info: PeerInfo) -> None:
+        if info.id not in self._met and len(self._met) >= PEERS_MAX:
+            return
+        certified = decode_chain(info.chain)[-1].name
+        name = info.name or self._known_name(info.id) or certified or short_id(info.id)
+        self._met[info.id] = self.running[info.id] = msgspec.structs.replace(info, name=name)
+        self._has_met.set()
+        self._report()
+
+    def _mark_absent(self, peer: PeerId) -> None:
+        if self.running.pop(peer, None) is not None:
+            self._report()
+
+    def _drop_expelled(self) -> None:
+        for info in list(self._met.values()):
+            if self._keeper.admits(info.chain, info.key):
+                self.forget(info.id)
+                self._links.bridges.close(info.id)
+
+    def _dial_back(self, peer: PeerId) -> None:
+        if peer not in self.running and self._addresses_of(peer):
+            self._spawn(self._dial(peer))
+
+    async def _dial(self, peer: PeerId) -> None:
+        announced = self._met[peer].addresses if peer in self._met else ()
+        try:
+            await self._links.connect(peer, [*self._addresses_of(peer), *announced])
+        except LinkError as error:
+            if error.kind != "other_protocol" and self._links.bridges.get(peer) is None:
+                self._mark_absent(peer)
+
+    async def _keep_dialling(self) -> None:
+        while await self._has_met.wait():
+            await asyncio.sleep(DIAL_EVERY_S)
+            due = [peer for peer in self._met if self._links.bridges.get(peer) is None][:DIALS_MAX]
+            for peer in due:
+                self._met[peer] = self._met.pop(peer)  # it now comes last
+            await asyncio.gather(*map(self._dial, due))
+            self._report()  # a notice ends unless it is repeated
+            if not self._met:
+                self._has_met.clear()
+
+    def _advise(self, info: PeerInfo) -> str:
+        # A peer names its version only at the end of the handshake, which one that cannot bridge never reaches.
+        can_update = bool(info.version) and self._is_own(info.id)
+        if info.protocol < PROTOCOL:
+            if can_update:
+                return "run `meshwit update` on this device"
+            return f"install meshwit {__version__} there, {_RESTART}"
+        if can_update:
+            return "run `meshwit update` there"
+        return f"install {f'meshwit {info.version}' if info.version else 'its meshwit'} on this device, {_RESTART}"
+
+    def _report(self) -> None:
+        names: dict[tuple[int, str], list[str]] = {}
+        for info in self.running.values():
+            names.setdefault((info.protocol, self._advise(info)), []).append(info.name)
+        findings = {
+            f"protocol {protocol}: {advice}": Finding(
+                state="fail",
+                what=f"protocol: {PROTOCOL} here, but {protocol} on {list_some(sorted(devices))}",
+                why="devices work together only if they use the same",
+                do=advice,
+            )
+            for (protocol, advice), devices in names.items()
+        }
+        for kind in sorted(self._reported | findings.keys()):
+            self._notices.set_notice(kind, findings.get(kind))
+        self._reported = set(findings)
+        marker = self._keeper.folder / OTHER_PROTOCOL_FILE
+        with suppress(OSError):  # without it, only jobs lack the warning
+            if findings:
+                marker.touch(0o600)
+            else:
+                marker.unlink(missing_ok=True)
