@@ -42,9 +42,11 @@ def is_in_task() -> bool:
     return IN_RUN_VARIABLE in os.environ or (spec is not None and spec.name == "meshwit.peer.exec.worker_main")
 
 
-def warn_unusable_members(folder: Path, mesh: Callable[[], MeshView]) -> None:
-    """Warn if the peer of this profile folder is rejected by its mesh, or cannot reach some members."""
+def warn_unusable_members(
+    folder: Path, mesh: Callable[[], MeshView], warn: Callable[[str], None] = log_warning
+) -> None:
+    """Warn if the peer of this profile folder is rejected by its mesh, or cannot work with some members."""
     if is_marked(folder):
         with contextlib.suppress(PeerError):
             for text in format_notices(mesh().notices):
-                log_warning(text)
+                warn(text)

@@ -78,11 +78,7 @@ class SilentPeerError(NoAnswerError):
 
 
 class OtherVersionError(PeerError):
-    """The peer does not know the request: it was started before meshwit was updated."""
-
-
-class OtherProtocolError(PeerError):
-    """The peer runs a meshwit with another protocol than this program."""
+    """The peer runs another meshwit than this program, with another protocol or without the route."""
 
 
 class ControlClient:
@@ -98,13 +94,13 @@ class ControlClient:
         self.runtime = runtime
 
     def check_protocol(self) -> None:
-        """Raise OtherProtocolError unless this program can work with the peer."""
+        """Raise OtherVersionError unless this program can work with the peer."""
         if (theirs := self.runtime.protocol) == PROTOCOL:
             return
         message = f"the peer of this device uses protocol {theirs} of meshwit, and this program uses {PROTOCOL}"
         if theirs < PROTOCOL:
-            raise OtherProtocolError(message, "restart it from this installation: meshwit down, then meshwit up")
-        raise OtherProtocolError(message, "install the peer's version of meshwit for this program")
+            raise OtherVersionError(message, "restart it from this installation: meshwit down, then meshwit up")
+        raise OtherVersionError(message, "install the peer's version of meshwit for this program")
 
     def mesh(self) -> MeshView:
         """The state of the mesh. All calls raise PeerError, and NoAnswerError if the peer is gone."""
@@ -411,14 +407,14 @@ class UnusablePeer(msgspec.Struct, frozen=True):
     """A peer whose process runs, but that does not answer or has another protocol."""
 
     client: ControlClient
-    error: SilentPeerError | OtherProtocolError
+    error: SilentPeerError | OtherVersionError
 
 
 def first_alive() -> ControlClient | None:
     """The first peer of this user and device whose process runs; it is not asked whether it answers.
 
     Raises:
-        OtherProtocolError: all that run have another protocol.
+        OtherVersionError: all that run have another protocol.
     """
     clients = [ControlClient(*found) for found in runtime_file.list_running()]
     client = min(clients, key=lambda each: each.runtime.protocol != PROTOCOL, default=None)
@@ -432,7 +428,7 @@ def first_peer() -> ControlClient | None:
     """The first peer of this user and device that answers; None if there is none.
 
     Raises:
-        OtherProtocolError: there is only one with another protocol. Working alone would hide that.
+        OtherVersionError: there is only one with another protocol. Working alone would hide that.
     """
     running, unusable = find_all()
     if not running:
@@ -455,7 +451,7 @@ def find_all(home: Path | None = None) -> tuple[list[RunningPeer], list[Unusable
         client = ControlClient(folder, runtime)
         try:
             running.append(RunningPeer(client, client.mesh()))
-        except (SilentPeerError, OtherProtocolError) as error:
+        except (SilentPeerError, OtherVersionError) as error:
             unusable.append(UnusablePeer(client, error))
         except PeerError:
             continue

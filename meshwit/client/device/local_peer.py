@@ -11,7 +11,7 @@ from meshwit.client import console
 from meshwit.client.connection.control_client import (
     ControlClient,
     NoAnswerError,
-    OtherProtocolError,
+    OtherVersionError,
     RunningPeer,
     find_all,
 )
@@ -94,7 +94,7 @@ def stop_peers(home: Path | None = None, on: str = "", *, every: bool = False, d
     """Stop the peer of this device, the one named `on`, or `every` one. Returns their names. Raises CommandError."""
     running, unusable = find_all(home)
     # Such a peer cannot be asked for its name, so it stands for the device unless there is a choice.
-    outdated = [one.client for one in unusable if isinstance(one.error, OtherProtocolError)]
+    outdated = [one.client for one in unusable if isinstance(one.error, OtherVersionError)]
     chosen = {client: "the peer" for client in outdated if not on and (every or not running)}
     if (every or not running) and not on and end_waiting(home_folder(home)):
         console.say("stopped the peer that waited to join a mesh")

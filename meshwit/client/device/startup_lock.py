@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.client import console
-from meshwit.client.connection.control_client import OtherProtocolError, RunningPeer, find_all
+from meshwit.client.connection.control_client import OtherVersionError, RunningPeer, find_all
 from meshwit.client.connection.waiting_peers import end_waiting
 from meshwit.client.device.peer_names import sanitize_name
 from meshwit.client.device.peer_thread import TURN_FILE
@@ -106,7 +106,7 @@ def _warn_of_others(options: UpOptions) -> None:
     for other in unusable:
         # The new peer would silently become a second member. One that restarts has been such a member all along.
         is_replacement = not (running or options.port or options.new or RELINK_VARIABLE in os.environ)
-        if is_replacement and isinstance(other.error, OtherProtocolError):
+        if is_replacement and isinstance(other.error, OtherVersionError):
             raise CommandError(other.error.message, "stop it first: meshwit down")
     if running:
         names = ", ".join(sanitize_name(one.mesh.me.name) for one in running)

@@ -14,7 +14,7 @@ from meshwit.client.each.expansion.windows_paths import keep_backslashes, with_s
 from meshwit.client.each.inputs import Record
 from meshwit.client.each.python_commands.calls import find_python_calls
 from meshwit.client.each.run_streams import Placement, RunStreams
-from meshwit.client.local_fallback_notice import is_in_task
+from meshwit.client.local_fallback_notice import is_in_task, warn_unusable_members
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import one_line
 from meshwit.named_paths.command_needs import CommandNeeds
@@ -86,6 +86,8 @@ def open_job_streams(
     if peer and (placement.requires or (queue and (queue.is_unattended or queue.borrow or queue.on_end))):
         require_same_files(peer.runtime, options.local_paths)
     peer = keep_if_same_files(peer, warn, options.local_paths)
+    if peer:
+        warn_unusable_members(peer.folder, peer.mesh, warn)
     needs = CommandNeeds(command, Path.cwd(), os.environ)
     calls = find_python_calls(needs)
     if calls and peer:
