@@ -334,7 +334,7 @@ class PeerComponents:
             self.when = limits.when or self.when
             self.device_watch.apply(limits)
 
-        self.limits = OwnerLimits(self.bulletin, self.policy, self.is_own, peers, when_of, apply)
+        self.limits = OwnerLimits(self.bulletin, self.is_own, peers, when_of, apply)
         self.on_owners.append(self.limits.refresh)
         health = self.health = DeviceHealth(self.bulletin, self.policy, peers, self.device_watch.set_out_of_service)
         self.on_owners.append(health.refresh)

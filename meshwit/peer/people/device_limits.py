@@ -16,7 +16,6 @@ from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import PeerError, PeerView
 from meshwit.peer.control.views import DeviceLimits, DeviceLimitsView
 from meshwit.peer.mesh.peer_views import own_device
-from meshwit.peer.people.mesh_policy import MeshPolicy
 from meshwit.peer.people.working_hours import WorkingHours
 
 KIND: Final = "limits"
@@ -37,7 +36,6 @@ class OwnerLimits:
     def __init__(
         self,
         bulletin: BulletinService,
-        policy: MeshPolicy,
         is_own: Callable[[PeerId], bool],
         peers: Callable[[], list[PeerView]],
         when_of: Callable[[PeerId], str],
@@ -45,7 +43,6 @@ class OwnerLimits:
     ) -> None:
         self._bulletin = bulletin
         self._me = bulletin.replica.me
-        self._policy = policy
         self._is_own = is_own
         self._peers = peers
         self._when_of = when_of
