@@ -1,13 +1,24 @@
-"""Decode a file by its byte-order mark, or else the stated encodings.
+"""Turn bytes into text: by their byte-order mark, by the stated encodings, or by the guess of `chardet`.
 
-Nothing is guessed: if no stated encoding fits, the error names the line and a fix. Concatenated files may mix two
-encodings; bytes invalid in the first are then decoded with the second.
+Each guess is named in a warning. If no encoding fits, the error names the line and a fix.
 """
 
 import codecs
+import contextlib
+import itertools
+import json
+from typing import TYPE_CHECKING, Final
 
-from meshwit.lazy import lazy_pattern
+from meshwit.lazy import lazy_module, lazy_pattern
 from meshwit.model.activity_warnings import warn
+
+if TYPE_CHECKING:
+    import chardet
+else:
+    chardet = lazy_module("chardet")
+
+AUTO: Final = "auto"
+"""In place of an encoding: UTF-8 if the bytes are valid, and otherwise the detected one."""
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -16,16 +27,17 @@ _MARKS = (
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
-_EXAMINED_BYTES = 4096
-_UNKNOWN = lazy_pattern("[\udc80-\udcff]")
+_HEAD_BYTES: Final = 4096
+_CONFIDENCE_MIN: Final = 0.055
+"""Below this, windows-1252 is preferred to the guess. A lower value garbles more Western tables of a few rows, and a
+higher one garbles Czech and Japanese tables of twenty."""
+_SAMPLED_PIECES: Final = 256
+# Multi-byte encodings continue a character with bytes from `@` upwards, so these patterns split none.
+_PIECE: Final = lazy_pattern(rb"(?s).{1,256}[@-\xff]{0,4096}")
+_WORD: Final = lazy_pattern(rb"[@-\xff]+")
+_UNKNOWN: Final = lazy_pattern("[\udc80-\udcff]")
 """Invalid UTF-8 bytes, as decoded by `surrogateescape`."""
-_NOT_WESTERN = lazy_pattern(r"[a-z][£¥¯³¹¿][a-z]|[£¥¯][a-z]{2}|[À-ÿ]{4}|[a-z][ŠŒŽŸ]|[A-Z][ŠŒŽŸ][a-z]")
-"""Polish, Russian or Greek letters, or those of old Macs, as windows-1252 shows them."""
-_WAYS_OUT: dict[tuple[str, ...], str] = {
-    ("utf-8",): '; for Windows text use the encoding "windows-1252", for a mix of both "utf-8, windows-1252"',
-    ("utf-8", "cp1252"): '; specify its encoding, such as "cp850" for DOS or "mac-roman" for classic Mac OS',
-}
-"""Advice, by the encodings that were tried."""
+_ADVICE: Final = 'specify its encoding, such as "cp850" for DOS or "mac-roman" for classic Mac OS'
 
 
 def decode_text(data: bytes, encoding: str, what: str) -> str:
@@ -33,44 +45,109 @@ def decode_text(data: bytes, encoding: str, what: str) -> str:
 
     Args:
         data: the bytes.
-        encoding: such as `utf-8`; for a list like `utf-8, windows-1252`, the first that fits. A byte-order mark
-            overrides it, except for `latin-1`, which maps each byte as is.
-        what: the file name, for errors.
+        encoding: such as `utf-8` or `auto`; for a list like `utf-8, windows-1252`, the first that fits. A byte-order
+            mark overrides it, except for `latin-1`, which maps each byte as is.
+        what: the file name, for errors and warnings.
 
     Raises:
         ValueError: the encoding is unknown or does not fit the bytes.
     """
-    encodings = [one.strip() for one in encoding.split(",")]
-    kinds = [_codec_name(one) for one in encodings]
-    mark, marked = next(((mark, marked) for mark, marked in _MARKS if data.startswith(mark)), (b"", ""))
+    names = [one.strip() for one in encoding.split(",")]
+    kinds = [_codec_name(one) for one in names]
+    mark, marked = find_mark(data)
     if marked and kinds != ["iso8859-1"]:
-        encodings, kinds, data = [marked], [marked], data[len(mark) :]
-    elif kinds[0] == "utf-8" and (found := _unmarked_utf16(data)):
+        data = data[len(mark) :]
+        try:
+            return data.decode(marked)
+        except UnicodeDecodeError as reason:
+            place = _describe_place(data, reason, marked)
+            raise ValueError(f"{what} is damaged: its byte order mark says {marked}, which has no {place}") from None
+    if kinds[0] == "utf-8" and (wide := _guess_wide(data)):
         raise ValueError(
-            f'{what} is not {encodings[0]} text but UTF-16 without a byte order mark: use the encoding "{found}"'
+            f'{what} is not {names[0]} text but {wide[:6].upper()} without a byte order mark: use the encoding "{wide}"'
         )
     for kind in kinds:
         try:
-            text = data.decode(kind)
+            return _decode_by_guess(data, what) if kind == AUTO else data.decode(kind)
         except UnicodeDecodeError as reason:
-            fault = reason
-            if kind == "utf-8" and len(kinds) > 1 and (mixed := _decode_mixed(data, kinds[1], what)):
+            place = _describe_place(data, reason, "utf-8" if kind == AUTO else kind)
+            if kind == "utf-8" and kinds[1:2] not in ([], [AUTO]) and (mixed := _decode_mixed(data, kinds[1], what)):
                 return mixed
         except UnicodeError as reason:  # UTF-16 and others without the mark that they need
             raise ValueError(f"{what} is not {encoding} text: {reason}") from None
-        else:
-            if kind == "cp1252" != kinds[0] and (odd := _NOT_WESTERN.search(text)):
-                warn(
-                    "encoding-assumed",
-                    f'{what} is read as windows-1252, which gives "{odd[0]}": name another encoding if that is wrong',
-                )
-            return text
-    line = data.count("\n".encode(kinds[-1]), 0, fault.start) + 1
-    place = f"byte {data[fault.start]:#04x} in line {line}, at position {fault.start}"
-    if marked:
-        raise ValueError(f"{what} is not {encoding} text: its byte order mark says {marked}, which has no {place}")
-    way_out = _WAYS_OUT.get(tuple(kinds), "")
-    raise ValueError(f"{what} is not {' or '.join(encodings)} text: {place}{way_out}")
+    if AUTO in kinds:
+        raise ValueError(f"the encoding of {what} cannot be detected: {place}; {_ADVICE}")
+    advice = f'name its encoding, or use "{AUTO}" to detect it' if kinds == ["utf-8"] else _ADVICE
+    raise ValueError(f"{what} is not {' or '.join(names)} text: {place}; {advice}")
+
+
+def decode_unicode(data: bytes, what: str) -> str:
+    """Decode source code or JSON, where a wrong guess would change a program. Raises ValueError.
+
+    Such a text begins with ASCII, so UTF-16 shows without a byte-order mark too.
+    """
+    return decode_text(data, json.detect_encoding(data), what)
+
+
+def decode_head(head: bytes, encoding: str) -> str:
+    """Decode the start of a file well enough to recognize its format. Raises ValueError for an unknown encoding."""
+    mark, kind = find_mark(head)
+    kind = kind or _codec_name(encoding.split(",")[0].strip())
+    if kind == AUTO:
+        kind = _guess_wide(head) or "utf-8"  # the other encodings agree with it on ASCII
+    return head[len(mark) :].decode(kind, "replace")
+
+
+def find_mark(data: bytes) -> tuple[bytes, str]:
+    """The byte-order mark and its encoding; both are empty without one."""
+    return next(((mark, kind) for mark, kind in _MARKS if data.startswith(mark)), (b"", ""))
+
+
+def _decode_by_guess(data: bytes, what: str) -> str:
+    """Decode UTF-8, or else the likeliest encoding with a warning. Raises UnicodeDecodeError."""
+    if wide := _guess_wide(data):
+        first = second = wide
+    else:
+        with contextlib.suppress(UnicodeDecodeError):
+            return data.decode()
+        guess, confidence = _detect(_sample_words(data))
+        first, second = "windows-1252", guess or "windows-1252"
+        if confidence >= _CONFIDENCE_MIN:
+            first, second = second, first
+    try:
+        text, used = data.decode(first), first
+    except UnicodeDecodeError:  # the detector has seen only a sample
+        text, used = data.decode(second), second
+    warn("encoding-assumed", f"the text is not UTF-8, and is read as {used}, which is a guess", what)
+    return text
+
+
+def _guess_wide(data: bytes) -> str:
+    """The kind of UTF-16 or UTF-32 of a text without a mark, or nothing. Its NULs would pass as valid UTF-8."""
+    head = data[:_HEAD_BYTES]
+    guess = _detect(head)[0] if b"\0" in head else ""
+    return guess if guess.startswith(("utf-16", "utf-32")) else ""
+
+
+def _detect(sample: bytes) -> tuple[str, float]:
+    """The likeliest encoding, which is empty for binary data, and the confidence in it."""
+    found = chardet.detect(sample, prefer_superset=True, encoding_era=chardet.EncodingEra.MODERN_WEB)
+    return (found["encoding"] or "").lower(), found["confidence"]
+
+
+def _sample_words(data: bytes) -> bytes:
+    """The distinct words at the start and around bytes that are not ASCII.
+
+    The detector reads only the start of its input, and expects prose: a table's numbers and repetitions mislead it.
+    """
+    pieces = (found[0] for found in _PIECE.finditer(data))
+    sampled = [next(pieces), *itertools.islice(itertools.filterfalse(bytes.isascii, pieces), _SAMPLED_PIECES)]
+    return b" ".join(dict.fromkeys(_WORD.findall(b"".join(sampled)))) + b"\n"
+
+
+def _describe_place(data: bytes, error: UnicodeDecodeError, kind: str) -> str:
+    line = data.count("\n".encode(kind), 0, error.start) + 1
+    return f"byte {data[error.start]:#04x} in line {line}, at position {error.start}"
 
 
 def _decode_mixed(data: bytes, other: str, what: str) -> str:
@@ -95,19 +172,12 @@ def _decode_mixed(data: bytes, other: str, what: str) -> str:
 
 def _codec_name(encoding: str) -> str:
     """Python's canonical name for a text encoding. Raises ValueError if there is none."""
+    if encoding.lower() == AUTO:
+        return AUTO
     try:
         " ".encode(encoding)
         return codecs.lookup(encoding).name
     except LookupError, ValueError:
         raise ValueError(
-            f'"{encoding}" is not a text encoding: choose from "utf-8", "windows-1252", "latin-1", "utf-16" and others'
+            f'"{encoding}" is not a text encoding: choose from "auto", "utf-8", "windows-1252", "utf-16" and others'
         ) from None
-
-
-def _unmarked_utf16(data: bytes) -> str:
-    """The kind of UTF-16 of a mostly Latin text without a mark, which is valid UTF-8 with a NUL after each letter."""
-    head = data[:_EXAMINED_BYTES]
-    first, second = head[::2].count(0), head[1::2].count(0)
-    if len(data) % 2 or 2 * max(first, second) <= len(head) // 2:
-        return ""
-    return "utf-16-le" if not first else "utf-16-be" if not second else ""

@@ -93,7 +93,9 @@ class Files(Controller):
         """The content of a file of at most 256 MB as a string.
 
         A byte-order mark overrides `encoding`, except for "latin-1", which reads each byte as a character. Given
-        several encodings, as in "utf-8, windows-1252", the first that works is used.
+        several encodings, as in "utf-8, windows-1252", the first that works is used; these two may also be mixed
+        in one file. "auto" reads UTF-8, and otherwise guesses the encoding and names it in a warning. The guess can be
+        wrong, especially for a few words, so name the encoding if you know it.
         """
         content = read_small(context, path, TEXT_BYTES_MAX)
         if isinstance(content, Path):

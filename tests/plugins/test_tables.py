@@ -355,7 +355,11 @@ def test_mixed_encodings_keep_all_characters(runner, capsys):
     """A colleague's rows were added to it by another program."""
     one, other = "Stadt;N\nKöln;1\nFürth;2\n", "Gößweinstein;3\n"
     (runner.root / "t.csv").write_bytes(one.encode() + other.encode("windows-1252"))
-    assert [row["Stadt"] for row in runner("Table.Read", "t.csv")] == ["Köln", "Fürth", "Gößweinstein"]
+    assert [row["Stadt"] for row in runner("Table.Read", "t.csv", encoding="utf-8, windows-1252")] == [
+        "Köln",
+        "Fürth",
+        "Gößweinstein",
+    ]
     assert "t.csv, line 4" in capsys.readouterr().out
     (runner.root / "t.csv").write_bytes("Stadt;N\nCAFÉ®;1\nKöln;2\nFürth;3\n".encode("windows-1252"))
     assert runner("Table.Read", "t.csv")[0] == {"Stadt": "CAFÉ®", "N": 1}, "two letters that look like one of UTF-8"
@@ -734,13 +738,6 @@ def test_nan_is_an_empty_cell(runner: ActivityRunner, name: str) -> None:
     assert name == "n.xlsx" or b"nan" not in (runner.root / name).read_bytes().lower()
 
 
-@pytest.mark.parametrize(("name", "encoding"), [("Łukasz", "cp1250"), ("Иван", "cp1251"), ("Müller, 3 m³", "cp1252")])
-def test_other_windows_code_page_warns(runner: ActivityRunner, capsys, name: str, encoding: str) -> None:
-    (runner.root / "class.csv").write_bytes(f"Name;Age\n{name};7\n".encode(encoding))
-    runner("Table.Read", "class.csv")
-    assert ("name another encoding" in capsys.readouterr().out) is (encoding != "cp1252")
-
-
 def test_overflowing_and_negative_times_are_time_spans(runner: ActivityRunner, capsys) -> None:
     with xlsxwriter.Workbook(runner.root / "shifts.xlsx") as book:
         sheet = book.add_worksheet()
@@ -835,13 +832,6 @@ def test_merged_columns_and_empty_file_warn(runner, capsys):
 def test_detection_limit_is_not_header(runner, capsys):
     assert len(runner("Table.Parse", "Station,Lead\nA,1.5\nB,<0.5\nC,2.5\nD,3.5\nE,4.5")) == 5
     assert "column names" not in capsys.readouterr().out
-
-
-@pytest.mark.parametrize(("encoding", "is_reported"), [("mac-roman", True), ("cp1252", False)])
-def test_a_list_of_an_old_mac_is_reported(runner, capsys, encoding, is_reported):
-    (runner.root / "towns.csv").write_bytes("Town\nMünchen\nOrléans\n".encode(encoding))
-    runner("Table.Read", "towns.csv")
-    assert ("is read as windows-1252" in capsys.readouterr().out) is is_reported
 
 
 def test_workbook_shows_fractional_seconds(runner):

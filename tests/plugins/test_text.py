@@ -312,7 +312,7 @@ def test_decode_failure_suggests_encoding(runner: ActivityRunner) -> None:
 
 def test_encoding_error_has_line_and_hint(runner: ActivityRunner) -> None:
     data = ("first\n" + CAFE).encode("windows-1252")
-    with pytest.raises(ValueError, match=r'is not utf-8 text: byte 0xe9 in line 2, .* "utf-8, windows-1252"'):
+    with pytest.raises(ValueError, match=r'is not utf-8 text: byte 0xe9 in line 2, .* "auto"'):
         runner("Text.Decode", runner.blobs.put(data))
 
 

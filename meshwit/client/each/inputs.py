@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
+from meshwit.files.text_encodings import decode_text, find_mark
 from meshwit.named_paths.shell_syntax import quote
 from meshwit.system import SYSTEM
 
@@ -64,8 +65,9 @@ class InputFormat(NamedTuple):
             return self._split(read_chunks(0))
         with open(path, "rb") as file:
             data = file.read()
-        if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-            data = data.decode("utf-16").encode()
+        # Other files hold arguments as bytes, such as file names, which must arrive unchanged.
+        if find_mark(data)[1] not in ("", "utf-8"):
+            data = decode_text(data, "utf-8", path).encode()
         return list(self._split([data]))
 
     def _split_columns(self, line: str) -> list[str]:

@@ -1,6 +1,5 @@
 """Read scripts from files, folders and stdin."""
 
-import json
 import os
 import sys
 from collections.abc import Sequence
@@ -8,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshwit.client.errors import CommandError
-from meshwit.files.text_encodings import decode_text
+from meshwit.files.text_encodings import decode_unicode
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 
@@ -61,10 +60,10 @@ def expand_folders(names: Sequence[str]) -> list[str]:
 def decode_source(data: bytes, name: str) -> str:
     """The text of a script or of parameters, in UTF-8 or, as Notepad and PowerShell save it, UTF-16.
 
-    Such a text begins with ASCII, so UTF-16 shows without a byte-order mark too. Raises CommandError.
+    Raises CommandError.
     """
     try:
-        return decode_text(data, json.detect_encoding(data), name).replace("\r\n", "\n")
+        return decode_unicode(data, name).replace("\r\n", "\n")
     except ValueError as reason:
         place = str(reason).partition(": ")[2].partition(";")[0]
         raise CommandError(f"{name} is not UTF-8 text: {place}: save it as UTF-8") from None

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshwit.blob import size_text
-from meshwit.files.text_encodings import decode_text
+from meshwit.files.text_encodings import AUTO, decode_text
 from meshwit.lang.types import STRING_CHARS_MAX
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
@@ -20,7 +20,6 @@ pdfium, etree, lexbor = lazy_module("pypdfium2"), lazy_module("lxml.etree"), laz
 
 MARKUP_BYTES_MAX: Final = 100_000_000
 """A parsed tree takes about ten times as much memory."""
-_ENCODINGS: Final = "utf-8, windows-1252"
 _UNSUPPORTED: Final = {
     rb"\xd0\xcf\x11\xe0": "a password-protected or old (.doc) Office file",
     rb"\{\\rtf": "an RTF document",
@@ -67,7 +66,7 @@ def _extract_pages(file: Path, what: str, password: str) -> list[str]:
             raise ValueError(f"{what} is not a {suffix} file: it is {'damaged or plain text' if head else 'empty'}")
         warn("extension-mismatch", f"the {suffix} file holds an HTML page", what)
     _check_size(file.stat().st_size, MARKUP_BYTES_MAX if is_html else STRING_CHARS_MAX, what)
-    return [_html_text(file.read_bytes(), what) if is_html else decode_text(file.read_bytes(), _ENCODINGS, what)]
+    return [_html_text(file.read_bytes(), what) if is_html else decode_text(file.read_bytes(), AUTO, what)]
 
 
 def _unsupported_error(what: str, description: str) -> ValueError:
@@ -151,8 +150,10 @@ def _html_encodings(data: bytes) -> str:
     try:
         name = codecs.lookup(declared[1].decode()).name if declared else "utf-8"
     except LookupError:
-        return _ENCODINGS
-    return _ENCODINGS if name.startswith("utf") or name in ("ascii", "iso8859-1") else name
+        return AUTO
+    if name in ("ascii", "iso8859-1"):
+        return "utf-8, windows-1252"  # what pages with these labels really contain
+    return AUTO if name.startswith("utf") else name
 
 
 def _html_text(data: bytes, what: str) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from meshwit.model.activity_warnings import warn
+from meshwit.files.text_encodings import decode_text
 from meshwit.plugins.programs.locations import command_of
 from meshwit.plugins.programs.open_program import ProgramEndedError, describe_exit_code
 
@@ -38,5 +38,4 @@ def run_program(command: Sequence[str | Path], folder: Path, given: str | bytes 
     try:
         return ended.stdout.decode()
     except UnicodeDecodeError:
-        warn("encoding-assumed", f"{name} has printed bytes that are not UTF-8: they are read as Windows-1252")
-        return ended.stdout.decode("windows-1252", "replace")
+        return decode_text(ended.stdout, "auto, latin-1", f"the output of {name}")  # latin-1 fits any bytes

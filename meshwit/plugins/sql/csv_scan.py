@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import duckdb
 
+from meshwit.files.text_encodings import decode_text
 from meshwit.model.activity_warnings import collect_warnings
 from meshwit.plugins.sql.database import QueryDatabase, is_literal_path, sql_name, sql_string
 from meshwit.plugins.tables.cells import spelling_of
@@ -85,12 +86,13 @@ def _sample(file: Path, what: str, options: Mapping[str, Any]) -> tuple[list[dic
     while quotes % 2:
         quotes -= lines.pop().count(b'"')
     try:
-        text = b"".join(lines).decode("utf-8-sig")
+        text = decode_text(b"".join(lines), "utf-8", what)  # DuckDB reads nothing else
+    except ValueError:
+        raise IrregularCsvError("it is not UTF-8") from None
+    try:
         with collect_warnings():
             spelling = spelling_of(options.get("decimal", ""), options.get("dates", ""), options.get("texts", ()))
             rows = read_text(text, what, spelling).rows()
-    except UnicodeError:
-        raise IrregularCsvError("it is not UTF-8") from None
     except ValueError as reason:
         raise IrregularCsvError(str(reason)) from None
     for separator in SEPARATORS if rows else ():

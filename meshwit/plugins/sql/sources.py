@@ -96,7 +96,7 @@ class TableSources:
         for path in paths:
             room = shutil.disk_usage(context.scratch).free // 2
             self.opened.add(file := existing_file(context, path))
-            opened = open_table(file, path, options.get("encoding", "utf-8"), room)
+            opened = open_table(file, path, options.get("encoding", "auto"), room)
             file, kind = self._stack.enter_context(opened)
             if kind is TableFormat.PARQUET:
                 parquet[file] = path

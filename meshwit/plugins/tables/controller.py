@@ -127,7 +127,7 @@ class Tables(Controller):
         header: Bool | None = None,
         decimal: String = "",
         dates: String = "",
-        encoding: String = "utf-8, windows-1252",
+        encoding: String = "auto",
         texts: StringCollection | None = None,
         skip: Int = 0,
         missing: StringCollection | None = None,
@@ -156,7 +156,7 @@ class Tables(Controller):
         a missing key is an empty cell, and values may be nested 99 levels deep, counting the row.
 
         The format is detected from the content. A file may be compressed with gzip, zstd, bzip2, xz or zip, and
-        unpack to at most 2 GB. Text and JSON may have at most 256 MB.
+        unpack to at most 2 GB. Text and JSON may have at most 256 MB. `encoding` works as in `Files.ReadText`.
         """
         spelling = cells.spelling_of(decimal, dates, texts or (), missing or (), quotes)
         spelling, header = spelling._replace(numeric_names=header is True), header is not False
@@ -263,7 +263,7 @@ def read_file(
     *,
     sheet: str = "",
     header: bool = True,
-    encoding: str = "utf-8, windows-1252",
+    encoding: str = "auto",
     skip: int = 0,
 ) -> Rows:
     """Implement `Table.Read`. Raises ValueError and OSError."""

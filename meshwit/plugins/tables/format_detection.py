@@ -1,7 +1,6 @@
 """Recognise the format of a table file by its content, and unpack compressed files."""
 
 import bz2
-import codecs
 import enum
 import gzip
 import lzma
@@ -15,6 +14,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any, Final, NamedTuple
 
 from meshwit.blob import size_text
+from meshwit.files.text_encodings import AUTO, decode_head
 from meshwit.lazy import is_installed, lazy_module
 
 _zstandard, _standard_zstd = lazy_module("zstandard"), lazy_module("compression.zstd")
@@ -102,7 +102,7 @@ def unsupported_error(what: str, description: str) -> ValueError:
 
 
 @contextmanager
-def open_table(file: Path, what: str, encoding: str = "utf-8", limit: int = UNPACKED_BYTES_MAX) -> Iterator[TableFile]:
+def open_table(file: Path, what: str, encoding: str = AUTO, limit: int = UNPACKED_BYTES_MAX) -> Iterator[TableFile]:
     """Detect a file's format. A compressed file is unpacked to a temporary file, which is deleted on exit.
 
     Args:
@@ -141,9 +141,8 @@ def _format_of(file: Path, head: bytes, what: str, encoding: str) -> TableFormat
     if table := _match_signature(_TABLES, head):
         return TableFormat(table)
     try:
-        is_utf16 = head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        text = head.decode("utf-16" if is_utf16 else encoding.split(",")[0], "replace").removeprefix("\ufeff")
-    except LookupError, ValueError:  # the reader reports a bad encoding
+        text = decode_head(head, encoding)
+    except ValueError:  # the reader reports a bad encoding
         text = ""
     if (
         other := _match_signature(_OTHER_BINARIES, head)
