@@ -3,11 +3,11 @@
 import gzip
 import runpy
 import sys
+from compression import zstd
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-import zstandard
 
 from meshwit.plugins.blender import blend_file
 from meshwit.plugins.blender import installations as blenders
@@ -27,7 +27,7 @@ HEADS = {
 
 
 @pytest.mark.parametrize(("head", "version"), HEADS.items(), ids=str)
-@pytest.mark.parametrize("packed", [bytes, gzip.compress, zstandard.compress], ids=["plain", "gzip", "zstandard"])
+@pytest.mark.parametrize("packed", [bytes, gzip.compress, zstd.compress], ids=["plain", "gzip", "zstandard"])
 def test_reads_version_of_compressed_file(tmp_path, head, version, packed):
     file = tmp_path / "shot.blend"
     file.write_bytes(packed(head + bytes(range(256)) * 400))
@@ -73,7 +73,7 @@ def test_version_choice_respects_required_features():
         versions_for((3, 4), ["eevee"], DEVICES)
 
 
-@pytest.mark.parametrize("packed", [bytes, gzip.compress, zstandard.compress], ids=["plain", "gzip", "zstandard"])
+@pytest.mark.parametrize("packed", [bytes, gzip.compress, zstd.compress], ids=["plain", "gzip", "zstandard"])
 def test_strings_are_found_at_any_offset(tmp_path, monkeypatch, packed):
     monkeypatch.setattr(blend_file, "_CHUNK_BYTES", 100)
     file = tmp_path / "shot.blend"

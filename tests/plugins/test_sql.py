@@ -5,6 +5,7 @@ import select
 import socket
 import sqlite3
 import zipfile
+from compression import zstd
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -12,7 +13,6 @@ from decimal import Decimal
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-import zstandard
 
 from meshwit.files.blob_store import BlobStore
 from meshwit.model.activity_warnings import collect_warnings
@@ -55,7 +55,7 @@ def write(file, kind):
 def test_formats_are_detected_despite_compression(runner, kind):
     data = write(runner.root / "t.dat", kind)
     (runner.root / "t.gz").write_bytes(gzip.compress(data))
-    (runner.root / "t.zst").write_bytes(zstandard.compress(data))
+    (runner.root / "t.zst").write_bytes(zstd.compress(data))
     with zipfile.ZipFile(runner.root / "t.zip", "w") as archive:
         archive.writestr("t", data)
     assert runner("Table.Read", "t.gz") == ROWS

@@ -7,13 +7,13 @@ import lzma
 import math
 import random
 import zipfile
+from compression import zstd
 from pathlib import Path
 
 import numpy as np
 import pandas as pd
 import pytest
 import xlsxwriter
-import zstandard
 from activity_runner import ActivityRunner
 
 from meshwit.blob import Blob
@@ -44,7 +44,7 @@ def zipped(data: bytes, *names: str) -> bytes:
 
 
 def two_frames(data: bytes) -> bytes:
-    return zstandard.compress(data[:3]) + zstandard.compress(data[3:])
+    return zstd.compress(data[:3]) + zstd.compress(data[3:])
 
 
 @pytest.mark.parametrize("pack", [gzip.compress, two_frames, bz2.compress, lzma.compress, zipped])

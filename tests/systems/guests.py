@@ -127,7 +127,7 @@ class AndroidGuest(Guest):
     def __init__(self, host: Host, folder: Path, name: str) -> None:
         super().__init__(host, folder, name)
         self.import_paths.append(TERMUX)
-        self.missing = ["zstandard"]
+        self.missing = []
 
     @property
     def environment(self) -> dict[str, str]:

@@ -5,23 +5,15 @@ import contextlib
 import gzip
 import re
 from collections.abc import Collection, Iterable
+from compression import zstd
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final, cast
-
-from meshwit.lazy import is_installed, lazy_module
-
-if TYPE_CHECKING:
-    import zstandard
-else:
-    zstandard = lazy_module("zstandard")
-
-_standard_zstd = lazy_module("compression.zstd")
-"""Part of Python since 3.14. Used where `zstandard` is missing, as on Android."""
+from typing import IO, Final, cast
 
 _HEAD_BYTES: Final = 17
 _HEAD: Final = re.compile(rb"BLENDER(?:[-_][vV](\d)(\d\d)|\d\d-\d\dv(\d\d)(\d\d))")
 """`BLENDER-v304` of Blender 3.4; since 5.0 `BLENDER17-01v0500`."""
 _CHUNK_BYTES: Final = 1 << 22
+_CORRUPTION_ERRORS: Final = (EOFError, gzip.BadGzipFile, zstd.ZstdError)
 
 
 def version_of(blend: Path) -> tuple[int, int]:
@@ -35,7 +27,7 @@ def version_in(file: IO[bytes], name: str) -> tuple[int, int]:
     try:
         with _decompress(file) as plain:
             found = _HEAD.match(plain.read(_HEAD_BYTES))
-    except _corruption_errors():
+    except _CORRUPTION_ERRORS:
         found = None
     if found is None:
         raise ValueError(f"{name} is not a .blend file, or a damaged one")
@@ -49,7 +41,7 @@ def find_strings(blends: Iterable[Path], texts: Collection[str]) -> set[str]:
     longest = max(map(len, wanted.values()), default=0)
     found: set[str] = set()
     for blend in blends:
-        with blend.open("rb") as file, contextlib.suppress(*_corruption_errors()), _decompress(file) as plain:
+        with blend.open("rb") as file, contextlib.suppress(*_CORRUPTION_ERRORS), _decompress(file) as plain:
             before = b""
             while chunk := plain.read(_CHUNK_BYTES):
                 chunk = before + chunk
@@ -63,15 +55,5 @@ def _decompress(file: IO[bytes]) -> IO[bytes]:
     head = file.read(4)
     file.seek(0)
     if head == b"\x28\xb5\x2f\xfd":
-        if not is_installed("zstandard"):
-            if not is_installed("compression.zstd"):
-                raise ValueError("reading a compressed .blend file needs Python 3.14, or: pip install zstandard")
-            return cast("IO[bytes]", _standard_zstd.ZstdFile(file))
-        return cast("IO[bytes]", zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True))
+        return cast("IO[bytes]", zstd.ZstdFile(file))
     return cast("IO[bytes]", gzip.GzipFile(fileobj=file)) if head.startswith(b"\x1f\x8b") else file  # until 2.93
-
-
-def _corruption_errors() -> tuple[type[Exception], ...]:
-    """The exceptions raised when reading a corrupt file."""
-    libraries = {"zstandard": zstandard, "compression.zstd": _standard_zstd}
-    return EOFError, gzip.BadGzipFile, *(each.ZstdError for name, each in libraries.items() if is_installed(name))

@@ -9,22 +9,18 @@ import tempfile
 import zipfile
 import zlib
 from collections.abc import Generator, Iterator
+from compression import zstd
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path, PurePosixPath
 from typing import Any, Final, NamedTuple
 
 from meshwit.blob import size_text
 from meshwit.files.text_encodings import AUTO, decode_head
-from meshwit.lazy import is_installed, lazy_module
-
-_zstandard, _standard_zstd = lazy_module("zstandard"), lazy_module("compression.zstd")
 
 UNPACKED_BYTES_MAX: Final = 2_000_000_000
 _LAYERS_MAX: Final = 2
 _HEAD_BYTES: Final = 4096
 _CHUNK_BYTES: Final = 1 << 20
-_ZSTD_CHUNK_BYTES: Final = 1024
-"""Unpacks to at most 32 MB."""
 _CONTROL_SHARE_MAX: Final = 0.04
 _SUPPORTED: Final = "CSV, TSV, aligned text, JSON, JSON Lines, spreadsheets, Parquet, Arrow and SQLite"
 
@@ -188,35 +184,14 @@ def _inner_name(file: Path, compression: str, what: str) -> str | None:
 def _unpack(file: Path, compression: str, name: str, what: str) -> Generator[bytes]:
     try:
         with ExitStack() as stack:
-            if compression == "zstd":
-                yield from _unpack_zstd(file, what)
-                return
             if compression == "zip":
                 stream = stack.enter_context(stack.enter_context(zipfile.ZipFile(file)).open(name))
             else:
-                stream = stack.enter_context({"gzip": gzip, "bzip2": bz2, "xz": lzma}[compression].open(file))
+                stream = stack.enter_context(
+                    {"gzip": gzip, "zstd": zstd, "bzip2": bz2, "xz": lzma}[compression].open(file)
+                )
             yield from iter(lambda: stream.read(_CHUNK_BYTES), b"")
     except NotImplementedError:
         raise ValueError(f"{what} uses an unsupported compression method: unpack it first") from None
-    except EOFError, OSError, zlib.error, lzma.LZMAError, zipfile.BadZipFile:
+    except EOFError, OSError, zlib.error, lzma.LZMAError, zstd.ZstdError, zipfile.BadZipFile:
         raise ValueError(f"{what} is a damaged or incomplete {compression} file") from None
-
-
-def _unpack_zstd(file: Path, what: str) -> Iterator[bytes]:
-    """Unpack frame by frame: the stream reader of `zstandard` does not notice a truncated file."""
-    is_standard = is_installed("compression.zstd")
-    if not is_standard and not is_installed("zstandard"):
-        raise ValueError(f"{what} is a zstd file, which needs Python 3.14, or: pip install zstandard")
-    library = _standard_zstd if is_standard else _zstandard
-    new_frame = library.ZstdDecompressor if is_standard else library.ZstdDecompressor().decompressobj
-    frame, rest = new_frame(), b""
-    with file.open("rb") as stream:
-        while data := rest or stream.read(_ZSTD_CHUNK_BYTES):
-            frame = new_frame() if frame.eof else frame
-            try:
-                yield frame.decompress(data)
-            except library.ZstdError as reason:
-                raise OSError from reason
-            rest = frame.unused_data
-    if not frame.eof:
-        raise EOFError

@@ -32,7 +32,7 @@ from meshwit.workspace.file_view.queries import (
 )
 from meshwit.workspace.observations import ViewFaultKind
 
-_zstandard = lazy_module("zstandard")
+_zstd = lazy_module("compression.zstd")
 
 BULK_READS_IN_TRANSIT: Final = 3
 """One is read, one is sent and one is stored. More would be smaller, and each query costs the leader time."""
@@ -218,8 +218,17 @@ class BlockFetcher:
     async def _store(self, demand: BlockDemand, answer: ViewAnswer) -> None:
         def store() -> None:
             for run, data in answer.contents:
-                content = _zstandard.decompress(data) if answer.is_compressed else data
+                content = _decompress(data, len(run.blocks) * BLOCK_BYTES) if answer.is_compressed else data
                 self._cache.store(name_version(demand.leader, run.path, run.status), run.blocks[0], content)
 
         if answer.contents:
             await asyncio.to_thread(store)
+
+
+def _decompress(frame: bytes, limit: int) -> bytes:
+    """The content of a Zstandard frame. Raises ValueError if it is incomplete or longer than `limit` bytes."""
+    decompressor = _zstd.ZstdDecompressor()
+    content: bytes = decompressor.decompress(frame, limit + 1)
+    if len(content) > limit or not decompressor.eof:
+        raise ValueError(f"compressed blocks are incomplete, or exceed {limit:,} bytes")
+    return content

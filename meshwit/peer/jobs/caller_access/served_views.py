@@ -78,7 +78,7 @@ from meshwit.workspace.observations import ViewFaultKind
 from meshwit.workspace.path_kinds import PathRoots, find_roots
 from meshwit.workspace.transient_contents import discard_transient
 
-_zstandard = lazy_module("zstandard")
+_zstd = lazy_module("compression.zstd")
 
 
 def describe_caller(
@@ -145,8 +145,7 @@ class _ServedJob:
     def _add_contents(self, answer: ViewAnswer, runs: Iterable[FileBlocks], *, is_remote: bool) -> ViewAnswer:
         contents = list(self._files.read_runs(runs))
         if is_remote:  # on a local link, compressing takes longer than sending
-            compressor = _zstandard.ZstdCompressor(level=1)
-            contents = [(run, compressor.compress(data)) for run, data in contents]
+            contents = [(run, _zstd.compress(data, level=1)) for run, data in contents]
         return msgspec.structs.replace(answer, contents=contents, is_compressed=is_remote)
 
     def answer(self, peer: PeerId, query: ViewQuery, *, is_remote: bool) -> ViewAnswer:
