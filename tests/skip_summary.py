@@ -35,7 +35,6 @@ PACKAGES = {
     "iproute2": "iproute2",
     "libatomic1": "libatomic1",
     "libc-l10n": "libc-l10n",
-    "libpython3.11-testsuite": "libpython3.11-testsuite",
     "locales": "locales",
     "make": "build-essential",
     "nftables": "nftables",

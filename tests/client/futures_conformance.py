@@ -3,14 +3,15 @@
 They come with an interpreter, as `test.test_concurrent_futures`. None is left out.
 """
 
+import multiprocessing
 import sys
 import unittest
 
-from test import test_concurrent_futures as official
+from test.test_concurrent_futures import executor, test_as_completed, test_init, test_shutdown, test_wait, util
 
 import meshwit
 
-run_script = official.assert_python_ok
+run_script = test_shutdown.assert_python_ok
 
 
 def run_with_meshwit(flag, script, **variables):
@@ -20,23 +21,27 @@ def run_with_meshwit(flag, script, **variables):
     return run_script(flag, script, __isolated=False, **variables)
 
 
-official.assert_python_ok = run_with_meshwit
+test_shutdown.assert_python_ok = run_with_meshwit
 
 
-class MeshwitMixin(official.ExecutorMixin):
+class MeshwitMixin(util.ExecutorMixin):
     """Makes the executor of each test."""
 
     executor_type = meshwit.Executor
 
+    def create_event(self):
+        self.manager = self.manager or multiprocessing.Manager()  # the mixin shuts it down
+        return self.manager.Event()
+
 
 def load_tests(loader, _tests, _pattern):
     mixins = (
-        official.ExecutorTest,
-        official.WaitTests,
-        official.AsCompletedTests,
-        official.ExecutorShutdownTest,
-        official.InitializerMixin,
-        official.FailingInitializerMixin,
+        executor.ExecutorTest,
+        test_wait.WaitTests,
+        test_as_completed.AsCompletedTests,
+        test_shutdown.ExecutorShutdownTest,
+        test_init.InitializerMixin,
+        test_init.FailingInitializerMixin,
     )
     made = [type(f"Meshwit{each.__name__}", (each, MeshwitMixin, unittest.TestCase), {}) for each in mixins]
     return unittest.TestSuite(map(loader.loadTestsFromTestCase, made))

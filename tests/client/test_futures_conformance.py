@@ -4,40 +4,27 @@ import os
 import re
 import subprocess
 import sys
+import sysconfig
 from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.only_in("lowest")
+pytestmark = [pytest.mark.processes, pytest.mark.only_in("lowest")]
 
 FOLDER = Path(__file__).parent
+HAS_SUITE = Path(sysconfig.get_path("stdlib"), "test", "test_concurrent_futures").exists()
 
 
-def interpreter() -> str:
-    """An interpreter of this version that has its own tests: this one, or that of the system."""
-    version = f"{sys.version_info.major}.{sys.version_info.minor}"
-    for candidate in (sys.executable, f"/usr/bin/python{version}"):
-        if (
-            Path(candidate).exists()
-            and not subprocess.run(
-                [candidate, "-c", "import test.test_concurrent_futures"], capture_output=True
-            ).returncode
-        ):
-            return candidate
-    pytest.skip(f"no Python {version} here has its own tests; Debian has them in libpython{version}-testsuite")
-
-
+@pytest.mark.skipif(not HAS_SUITE, reason="this Python was installed without its own test suite")
 @pytest.mark.parametrize(("script", "tests_min"), [("futures_conformance.py", 30), ("pool_conformance.py", 29)])
 def test_standard_library_suite_passes(tmp_path: Path, script: str, tests_min: int) -> None:
     variables = {
-        "PYTHONPATH": os.pathsep.join(
-            [str(FOLDER.parents[1]), *(each for each in sys.path if "site-packages" in each)]
-        ),
+        "PYTHONPATH": str(FOLDER.parents[1]),
         "MESHWIT_HOME": str(tmp_path / "home"),
         "XDG_CACHE_HOME": str(tmp_path / "cache"),
     }
     done = subprocess.run(
-        [interpreter(), "-W", "ignore", str(FOLDER / script)],
+        [sys.executable, "-W", "ignore", str(FOLDER / script)],
         env=os.environ | variables,
         cwd=tmp_path,
         capture_output=True,

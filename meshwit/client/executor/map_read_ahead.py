@@ -85,9 +85,9 @@ class MapRun:
         if self._is_sized:
             self._fitting = math.inf
             self._fill(math.inf)
-        elif self.more and self._next_group(1):
+        elif self.more and (self._ahead_max < math.inf or self._next_group(1)):  # `buffersize` forbids reading on
             warnings.warn(
-                "Executor.map: inputs without a length may be endless, so the rest of them was not run; pass "
+                "Executor.map: inputs without a length may be endless, so any rest of them was not run; pass "
                 "a list, or take all results",
                 RuntimeWarning,
                 stacklevel=3,
