@@ -1,9 +1,9 @@
-"""All checks of the project, one after another: `python -m tests`. The same here, in CI and in the README.
+"""The README's command, `python -m tests`: ruff and the quick tier. It ends with the first check that fails.
 
-Arguments go to pytest: `python -m tests -k video`. Ends with the first check that fails.
+Arguments go to pytest: `python -m tests -k video`.
 
-`python -m tests --long` runs the rest: repetitions, slow scenarios, Windows under Wine and ARM64 under qemu. It takes
-several hours, needs an otherwise idle machine, and continues after a failure.
+`python -m tests --long` runs everything: also mypy, all other tests, simulations, Windows under Wine and ARM64 under
+qemu. It takes several hours, needs an otherwise idle machine, and continues after a failure.
 """
 
 import os
@@ -20,7 +20,9 @@ STYLE_CHECKS = (("ruff", "check", "."), ("ruff", "format", "--check", "."))
 SEEDS = ("--seed", str(date.today().toordinal() * 10_000), "--processes", str(CORES), "--seeds")
 """Each day plays seeds of its own; the printed command plays them again."""
 LONG_CHECKS = (
-    (*PYTEST, "-m", "long"),
+    *STYLE_CHECKS,
+    ("mypy",),
+    (*PYTEST, "-m", ""),
     ("tests.systems", "android"),
     ("tests.systems", "arm"),
     ("tests.systems", "windows", "--full"),
@@ -31,11 +33,11 @@ LONG_CHECKS = (
 )
 
 
-def start(tool: str, *arguments: str, stdout: int | None = None) -> subprocess.Popen[bytes]:
-    """Start one check. It may write bytecode, because the tests start thousands of Python processes."""
+def run(tool: str, *arguments: str) -> int:
+    """Run one check. It may write bytecode, because the tests start thousands of Python processes."""
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     print(f"== {tool} {' '.join(arguments)}", flush=True)
-    return subprocess.Popen([sys.executable, "-m", tool, *arguments], env=environment, stdout=stdout)
+    return subprocess.call([sys.executable, "-m", tool, *arguments], env=environment)
 
 
 def main() -> int:
@@ -43,15 +45,12 @@ def main() -> int:
     extra = sys.argv[1:]
     if "--long" in extra:
         extra.remove("--long")
-        codes = [start(*check, *(extra if check[0] == "pytest" else ())).wait() for check in LONG_CHECKS]
+        codes = [run(*check, *(extra if check[0] == "pytest" else ())) for check in LONG_CHECKS]
         return next(filter(None, codes), 0)
     for check in STYLE_CHECKS:
-        if code := start(*check).wait():
+        if code := run(*check):
             return code
-    # mypy leaves a core idle. A collection uses it to compile the test modules, which every worker would do otherwise.
-    with start("pytest", "--collect-only", *extra, stdout=subprocess.DEVNULL):
-        code = start("mypy").wait()
-    return code or start(*PYTEST, "--durations", "10", *extra).wait()
+    return run(*PYTEST, "--quick", "--durations", "10", *extra)
 
 
 if __name__ == "__main__":

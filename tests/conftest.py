@@ -33,6 +33,7 @@ def pytest_configure(config: pytest.Config) -> None:
     settings.load_profile("seeded")
     config.stash[_STDERR] = os.dup(2)  # tests have theirs captured
     _isolate_mounts()
+    accounts.find_obstacle()  # starts a process once, which must not count against the first test
 
 
 def _isolate_mounts() -> None:

@@ -18,6 +18,8 @@ from tests.mischief import Mischief
 from tests.patience import PATIENCE_S
 from tests.portability import IS_WINDOWS
 
+pytestmark = pytest.mark.processes
+
 REGISTRY = Registry([*installed().controllers.values(), Mischief()])
 
 

@@ -279,6 +279,7 @@ def test_random_bytes(data):
     decode_anything(data)
 
 
+@pytest.mark.long
 @given(st.integers(-128, 127), st.binary(max_size=60) | values.map(lambda value: codec.encode(value)[0]))
 @settings(max_examples=300)
 def test_random_extensions(code, data):
@@ -295,6 +296,7 @@ def test_damaged_values(value, data):
     decode_anything(bytes(header))
 
 
+@pytest.mark.processes
 def test_numpy_is_imported_lazily():
     code = (
         "import sys; from meshwit.codec import Codec; c = Codec();"

@@ -155,6 +155,7 @@ def skip_without_extra(found: list[Diagnostic]) -> None:
 # --- scripts -----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("block", of("wit"))
 def test_script_examples_run_as_documented(block: Block) -> None:
     try:
@@ -217,6 +218,7 @@ def hide_module(name: str) -> None:
         del sys.modules[loaded]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("page", pages_that_run())
 def test_python_and_shell_examples_run(page: Path, folder: Path) -> None:
     names: dict[str, Any] = {"__name__": "__docs__"}

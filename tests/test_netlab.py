@@ -10,6 +10,8 @@ import pytest
 
 from tests.netlab import Netlab, command, namespaces, require_netlab, sweep
 
+pytestmark = pytest.mark.processes
+
 ECHO = """
 import socket, struct, sys
 listener = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)

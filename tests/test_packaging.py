@@ -16,6 +16,8 @@ import meshwit
 from meshwit.extras import EXTRAS
 from tests.released.releases import environment, releases
 
+pytestmark = pytest.mark.processes
+
 ROOT = Path(__file__).parents[1]
 
 

@@ -4,6 +4,7 @@ Sources are read, not imported.
 """
 
 import ast
+import gc
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -263,7 +264,22 @@ def name_of(path: Path) -> str:
 
 
 MODULES = {name_of(path): path for path in sorted(PACKAGE.rglob("*.py"))}
-TREES = {name: ast.parse(path.read_text(encoding="utf-8")) for name, path in MODULES.items()}
+
+
+@cache
+def read_trees() -> dict[str, ast.Module]:
+    """This takes seconds, so it must not happen during the collection, which every worker repeats."""
+    gc.disable()  # collections would take longer than the parser
+    try:
+        return {name: ast.parse(path.read_text(encoding="utf-8")) for name, path in MODULES.items()}
+    finally:
+        gc.enable()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _free_trees() -> Iterator[None]:
+    yield
+    read_trees.cache_clear()
 
 
 def statements_at_import(tree: ast.Module) -> Iterator[ast.stmt]:
@@ -287,7 +303,7 @@ def statements_at_import(tree: ast.Module) -> Iterator[ast.stmt]:
 def imported(name: str, *, with_types: bool = False) -> set[str]:
     """The modules of ours that a module imports when it is imported, and optionally those for type checkers."""
     found: set[str] = set()
-    for node in ast.walk(TREES[name]) if with_types else statements_at_import(TREES[name]):
+    for node in ast.walk(read_trees()[name]) if with_types else statements_at_import(read_trees()[name]):
         if isinstance(node, ast.Import):
             found |= {each.name for each in node.names}
         elif isinstance(node, ast.ImportFrom) and node.module:
@@ -392,7 +408,7 @@ def test_no_import_cycle():
 def test_no_import_inside_a_function():
     """`importlib` says aloud that a module is loaded late; an `import` there hides it."""
     wrong = []
-    for name, tree in TREES.items():
+    for name, tree in read_trees().items():
         for function in ast.walk(tree):
             if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
                 inner = [node for node in ast.walk(function) if isinstance(node, ast.Import | ast.ImportFrom)]
@@ -421,9 +437,11 @@ def is_system_specific(node: ast.AST) -> bool:
 
 def test_system_specific_code_is_in_one_package():
     """Use `meshwit.system.SYSTEM`, and add to its interface what is missing."""
-    portable = [name for name in TREES if not any(inside(name, each) for each in MAY_TEST_THE_SYSTEM)]
+    portable = [name for name in read_trees() if not any(inside(name, each) for each in MAY_TEST_THE_SYSTEM)]
     for_mypy = 'assert sys.platform == "linux" or not TYPE_CHECKING'
-    found = ((name, node.lineno) for name in portable for node in ast.walk(TREES[name]) if is_system_specific(node))
+    found = (
+        (name, node.lineno) for name in portable for node in ast.walk(read_trees()[name]) if is_system_specific(node)
+    )
     wrong = [
         f"{name}:{line}" for name, line in found if MODULES[name].read_text("utf-8").split("\n")[line - 1] != for_mypy
     ]
@@ -447,7 +465,7 @@ def opens_descriptor(node: ast.AST) -> bool:
 
 def test_descriptors_are_opened_in_one_place():
     """Use `open_descriptor`. On Windows, `os.open` alone changes the bytes of a file."""
-    found = {name for name, tree in TREES.items() if any(map(opens_descriptor, ast.walk(tree)))}
+    found = {name for name, tree in read_trees().items() if any(map(opens_descriptor, ast.walk(tree)))}
     assert found == set(MAY_OPEN_DESCRIPTORS)
 
 
@@ -458,7 +476,7 @@ def test_no_pattern_repeats_a_group_possessively():
     """Before 3.11.5, as in Debian 12, Python matches `(?:ab)*+` wrongly. Write the atomic group `(?>(?:ab)*)`."""
     wrong = [
         f"{name}:{node.lineno}"
-        for name, tree in TREES.items()
+        for name, tree in read_trees().items()
         for node in ast.walk(tree)
         if isinstance(node, ast.Constant) and isinstance(node.value, str | bytes)
         if POSSESSIVE_GROUP.search(node.value if isinstance(node.value, str) else node.value.decode("latin-1"))
@@ -490,7 +508,7 @@ def test_every_listed_module_exists():
 @pytest.mark.parametrize("name", core_modules())
 def test_a_core_has_no_clock_no_chance_and_no_io(name):
     wrong = []
-    for node in ast.walk(TREES[name]):
+    for node in ast.walk(read_trees()[name]):
         match node:
             case ast.Import(names=names):
                 wrong += [each.name for each in names if each.name.split(".")[0] in NOT_IN_CORES]
@@ -514,7 +532,7 @@ def test_no_module_is_too_long():
 
 
 def test_every_module_says_what_it_is():
-    assert [name for name, tree in TREES.items() if not ast.get_docstring(tree)] == []
+    assert [name for name, tree in read_trees().items() if not ast.get_docstring(tree)] == []
 
 
 def public_definitions(tree: ast.Module) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef]:
@@ -526,7 +544,7 @@ def public_definitions(tree: ast.Module) -> Iterator[ast.FunctionDef | ast.Async
 
 def test_public_functions_and_classes_have_docstrings():
     wrong = []
-    for name, tree in TREES.items():
+    for name, tree in read_trees().items():
         for node in public_definitions(tree):
             overloaded = any(isinstance(each, ast.Name) and each.id == "overload" for each in node.decorator_list)
             if not ast.get_docstring(node) and not overloaded:
@@ -537,7 +555,7 @@ def test_public_functions_and_classes_have_docstrings():
 def test_a_public_class_name_means_one_thing():
     """A search for a class finds it. `Text` is three things: scripts and plugins name them so."""
     places: dict[str, list[str]] = {}
-    for name, tree in TREES.items():
+    for name, tree in read_trees().items():
         for node in tree.body:
             if isinstance(node, ast.ClassDef) and not node.name.startswith("_") and node.name != "Text":
                 places.setdefault(node.name, []).append(name)
@@ -574,7 +592,7 @@ def test_the_language_names_no_activity():
     core_library = ("Grid.", "Int.", "Math.", "Parallel.", "Text.", "Transform.")
     wrong = []
     for module in list_modules("lang"):
-        nodes = list(ast.walk(TREES[module]))
+        nodes = list(ast.walk(read_trees()[module]))
         docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
         for node in nodes:
             if isinstance(node, ast.Constant) and isinstance(node.value, str) and node not in docstrings:

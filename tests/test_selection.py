@@ -1,54 +1,41 @@
 """CI reaches every test, and notices when one is skipped."""
 
+import functools
 import re
 
 import pytest
 
-from tests.selection import (
-    COLLECTED,
-    GROUP_SIZE,
-    IS_MAIN_PATH,
-    ROOT,
-    SHARES,
-    STAGES,
-    draw_share,
-    is_imported,
-    is_outside_ci,
-    is_selected,
-)
+from tests.ci_plan import ROOT, SHARES, TURNS
+from tests.portability import needs_linux
+from tests.selection import COLLECTED, GROUP_SIZE, IS_MAIN_PATH, STAGES, Due, is_imported, is_outside_ci, is_selected
 
 
-def find_stages_of_ci():
-    """Return the stages that `.ci/run` runs by default, and whose function passes their name to pytest."""
+def test_ci_has_every_stage():
     script = (ROOT / ".ci" / "run").read_text()
-    default = " ".join(re.findall(r"^\w+_STAGES=\((.*)\)", script, re.MULTILINE)).split()
     functions = dict(re.findall(r"^(\w+)\(\) \{\n(.*?)^\}", script, re.MULTILINE | re.DOTALL))
-    return [stage for stage in default if f"--stage {stage}" in functions[stage]]
+    stages = re.search(r"^TEST_STAGES=\((.*)\)", script, re.MULTILINE)[1].split()
+    stages += [stage for turn in TURNS for stage in turn]
+    assert sorted(stage for stage in stages if f"--stage {stage}" in functions[stage]) == sorted(STAGES)
 
 
+@pytest.mark.long
+@pytest.mark.main_path
 def test_every_collected_test_is_reached_or_marked(pytestconfig):
-    """This checks all tests that the current run has collected, including those that it has deselected."""
-    assert sorted(find_stages_of_ci()) == sorted(STAGES)
-    runs = [(stage, share) for stage in STAGES for share in SHARES]
+    """This checks all tests that the run has collected. Only the stage `long` collects every module."""
+    due = Due(SHARES)
+    is_module_imported = functools.cache(lambda module, stage: is_imported(module, stage, due))
     for item in pytestconfig.stash[COLLECTED]:
-        is_reached = any(is_selected(item, stage, share) and is_imported(item.path, stage) for stage, share in runs)
+        is_reached = any(is_selected(item, stage, due) and is_module_imported(item.path, stage) for stage in STAGES)
         assert is_reached != is_outside_ci(item), item.nodeid
         for marker in item.iter_markers("also_in"):
-            assert marker.args[0] in STAGES and is_imported(item.path, marker.args[0]), item.nodeid
+            assert marker.args[0] in STAGES and is_module_imported(item.path, marker.args[0]), item.nodeid
 
 
+@pytest.mark.long
+@pytest.mark.main_path
 def test_every_main_path_marker_selects_a_case(pytestconfig):
     marked = [item for item in pytestconfig.stash[COLLECTED] if item.get_closest_marker("main_path")]
     assert {item.function for item in marked} == {item.function for item in marked if IS_MAIN_PATH in item.stash}
-
-
-def test_commits_draw_all_shares(tmp_path):
-    drawn = set()
-    for number in range(200):
-        (package := tmp_path / str(number) / "meshwit").mkdir(parents=True)
-        (package / "version.py").write_text(f"NUMBER = {number}")
-        drawn.add(draw_share(package.parent))
-    assert drawn == set(SHARES)
 
 
 @pytest.fixture
@@ -73,15 +60,50 @@ def test_each_long_test_is_in_one_share_and_main_paths_are_in_all(run):
 def test_long(n): pass
 def test_quick(): pass
 """
-    shares = [run(source, "--stage=long", f"--share={share}")[0] for share in SHARES]
+    shares = [run(source, "--stage=long", f"--share={share}", "--main-paths")[0] for share in SHARES]
     for share in shares:
         share.remove("long[3]")
     expected = [f"long[{n}]" for n in range(2 * GROUP_SIZE) if n != 3]
     assert sorted(name for share in shares for name in share) == sorted(expected)
     assert sum(map(bool, shares)) == 2
+    assert len(run(source, "--stage=long", f"--share=1,2-{SHARES[-1]}")[0]) == 2 * GROUP_SIZE
+    assert run(source, "--stage=long", f"--share={SHARES[shares.index([])]}")[0] == []
 
 
-@pytest.mark.parametrize(("stage", "expected"), [("newest", ["plain", "also"]), ("bpy", ["also", "only"])])
+def test_process_tests_run_in_their_turn_or_after_a_change(run):
+    source = "@mark.processes\ndef test_slow(): pass\ndef test_quick(): pass"
+    turns = [run(source, "--stage=processes", f"--share={share}")[0] for share in SHARES[: len(TURNS)]]
+    assert list(filter(None, turns)) == [["slow"]]
+    other_turn = "--stage=processes", f"--share={SHARES[turns.index([])]}"
+    assert run(source, *other_turn, "--changed=other,test_example.py")[0] == ["slow"]
+    assert run(source, *other_turn, "--changed=other")[0] == []
+
+
+def test_the_quick_tier_does_not_import_a_module_of_process_tests(run):
+    source = "pytestmark = [\n    pytest.mark.processes,\n]\nraise ImportError"
+    assert run(source, "--quick") == [[], [], []]
+    assert len(run(source)[2]) == 1
+
+
+@pytest.mark.processes
+@needs_linux("the guard of the quick tier")
+def test_a_quick_test_that_starts_a_process_fails(run, capsys):
+    source = """
+import os, subprocess
+@pytest.fixture(scope="module")
+def server(): subprocess.run(["true"])
+def test_fixture(server): pass
+def test_child(): os.waitpid(os.posix_spawnp("true", ["true"], os.environ), 0)
+def test_plain(): pass
+@mark.processes
+def test_marked(): subprocess.run(["true"])
+"""
+    assert run(source, "--quick") == [["plain"], [], ["fixture", "child"]]
+    assert "add `@pytest.mark.processes`" in capsys.readouterr().out
+    assert run(source) == [["fixture", "child", "plain", "marked"], [], []]
+
+
+@pytest.mark.parametrize(("stage", "expected"), [("quick", ["plain", "also"]), ("bpy", ["also", "only"])])
 def test_a_stage_runs_the_tests_with_its_markers(run, stage, expected):
     source = """
 def test_plain(): pass
@@ -109,4 +131,4 @@ def test_very_long(): pass
 )
 def test_a_skip_fails_only_in_a_stage(run, source, is_accepted):
     assert list(map(len, run(source))) == [0, 1, 0]
-    assert list(map(len, run(source, "--stage=newest"))) == ([0, 1, 0] if is_accepted else [0, 0, 1])
+    assert list(map(len, run(source, "--stage=quick"))) == ([0, 1, 0] if is_accepted else [0, 0, 1])

@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from tests.accounts import ROOT
 from tests.skip_summary import PACKAGES, REASONS_SHOWN_MAX, summarize
 
@@ -18,6 +20,7 @@ def test_passes(): pass
 """
 
 
+@pytest.mark.processes
 def test_the_output_ends_with_the_summary(pytester, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     pytester.makepyfile(test_some=TESTS, test_module="import pytest\npytest.skip('no torch', allow_module_level=True)")

@@ -45,6 +45,7 @@ def test_copies_when_linking_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert [(each.name, each.read_text()) for each in tmp_path.iterdir()] == [("a.txt", "all of it")]
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has files without a name")
 def test_killed_writer_leaves_nothing(tmp_path: Path) -> None:
     with subprocess.Popen(

@@ -21,7 +21,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [windows-latest, macos-latest, ubuntu-24.04-arm]
-        python: ["3.11", "3.15"]
+        python: ["3.14", "3.15"]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 60
     steps:
@@ -32,4 +32,5 @@ jobs:
       - run: python -m pip install ".[render]"
       - run: python -P tests/first_steps.py
       - run: python -m pip install -e ".[dev]"
-      - run: python -m tests
+      - run: python -m mypy
+      - run: python -m pytest -q -n auto --dist loadfile --max-worker-restart 0

@@ -17,6 +17,7 @@ from meshwit.system.linux import parse_cpu_model
 BRIEF = Compute(count=2, round_s=0.001, limit_s=5.0)
 
 
+@pytest.mark.processes
 def test_probes_report_in_order(tmp_path, monkeypatch):
     for name in ("SINGLE", "ALL"):
         monkeypatch.setattr(probes, name, BRIEF)
@@ -33,6 +34,7 @@ def test_probes_report_in_order(tmp_path, monkeypatch):
     assert list((tmp_path / "new").iterdir()) == []
 
 
+@pytest.mark.processes
 def test_falls_back_to_one_core_without_processes(tmp_path, monkeypatch):
     monkeypatch.setattr(probes, "SINGLE", BRIEF)
     for name in ("executable", "_base_executable"):  # Windows starts the second
@@ -46,6 +48,7 @@ def test_falls_back_to_one_core_without_processes(tmp_path, monkeypatch):
 # --- processes -------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.processes
 def test_probe_processes_run_together_and_exit():
     with ProbePool(2, 60.0) as crew:
         pids = [process.pid for process in crew._processes]
@@ -56,6 +59,7 @@ def test_probe_processes_run_together_and_exit():
     assert not any(psutil.pid_exists(pid) for pid in pids)
 
 
+@pytest.mark.processes
 def test_probe_processes_exit_at_deadline():
     """Every wait has a time limit, however long a process takes."""
     with pytest.raises(OSError, match="exited or timed out before it answered"), ProbePool(1, 0.0):
@@ -66,6 +70,7 @@ def test_probe_processes_exit_at_deadline():
             crew.run(BRIEF)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("module", ["this", "no_such_module_at_all"])
 def test_unexpected_probe_process(module):
     with pytest.raises(OSError, match="benchmark process"), ProbePool(1, 60.0, module):

@@ -294,6 +294,7 @@ anything = st.recursive(
 )
 
 
+@pytest.mark.long
 @given(st.one_of(st.text(), st.lists(words).map(" ".join), st.lists(words).map("".join)))
 def test_parser_raises_only_value_error(text):
     try:

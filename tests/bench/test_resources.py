@@ -102,6 +102,7 @@ def test_versions_are_found_in_the_usual_banners(output, version):
     assert version_in(output) == version
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(os.name == "nt", reason="uses a shell script")
 def test_attack_version_probe_needs_permission(tmp_path):
     tool, log = tmp_path / "tool", tmp_path / "tool.log"

@@ -1,4 +1,4 @@
-"""The command line as a process of its own, in a folder of its own."""
+"""The command line in a folder of its own, as a process or within this one."""
 
 import os
 import subprocess
@@ -7,8 +7,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from cli_process import environment
+from cli_process import NO_HOME, environment
 
+from meshwit.cli.app import meshwit, report
+from meshwit.client.errors import CommandError
 from meshwit.peer.exec import process_start
 
 Cli = Callable[..., "subprocess.CompletedProcess[str]"]
@@ -44,6 +46,23 @@ def cli(tmp_path: Path) -> Cli:
             text=True,
             timeout=120,
         )
+
+    return run
+
+
+@pytest.fixture
+def cli_in_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Cli:
+    """Like `cli`, but far quicker. It suits commands that only check their arguments or ask a peer."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("MESHWIT_HOME", str(NO_HOME))
+    monkeypatch.setenv("NO_COLOR", "1")
+
+    def run(*arguments: str) -> subprocess.CompletedProcess[str]:
+        with pytest.raises((SystemExit, CommandError)) as ended:
+            meshwit(args=list(arguments), prog_name="meshwit", windows_expand_args=False)
+        if isinstance(ended.value, CommandError):
+            report(ended.value)
+        return subprocess.CompletedProcess(arguments, ended.value.code, *capsys.readouterr())
 
     return run
 

@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+pytestmark = pytest.mark.processes
+
 
 def test_everything_is_listed_by_controller(cli):
     done = cli("activities")

@@ -12,7 +12,7 @@ from cli_process import ROOT, environment
 
 from tests.portability import needs_posix
 
-pytestmark = pytest.mark.also_in("lowest")
+pytestmark = [pytest.mark.processes, pytest.mark.also_in("lowest")]
 
 COMMANDS = ("run", "check", "fmt", "activities", "new", "version")
 
@@ -27,8 +27,8 @@ def test_help_lists_the_commands_and_exit_codes(cli):
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_every_command_has_help(cli, command):
-    done = cli(command, "--help")
+def test_every_command_has_help(cli_in_process, command):
+    done = cli_in_process(command, "--help")
 
     assert done.returncode == 0
     assert "Usage: " in done.stdout

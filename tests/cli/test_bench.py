@@ -61,6 +61,7 @@ def error_of(*arguments):
     return error
 
 
+@pytest.mark.processes
 def test_fresh_measurement(folder, monkeypatch):
     """For real, with the shortest of measurements."""
     for name in ("SINGLE", "ALL"):
@@ -124,6 +125,7 @@ def test_cached_activity_rate(folder):
     assert (said["activity"], said["rate"], said["unit"]) == (name, 8_357_485.9, "work/s")
 
 
+@pytest.mark.processes
 def test_fresh_activity_rate(folder):
     pytest.importorskip("scipy", reason="GustavsonMultiply needs the extra `matrices`")
     done = bench("--activity", "GustavsonMultiply", "--json")

@@ -11,6 +11,8 @@ import pytest
 from meshwit.plugins.blender.installations import installed_blenders
 from tests.plugins.blender_scenes import changed, new_scene, real_blender
 
+pytestmark = pytest.mark.processes
+
 __all__ = ["real_blender"]
 PRESS = """
 import sys, time

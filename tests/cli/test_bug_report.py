@@ -18,6 +18,8 @@ from meshwit.peer.control.views import JobView
 from tests.fake_jobs import FakeJobs, ServedJobs
 from tests.file_view.user_hosts import desk_of
 
+pytestmark = pytest.mark.processes
+
 
 def read_report(path):
     with zipfile.ZipFile(path) as packed:

@@ -59,6 +59,7 @@ def prune(*, everything: bool = True) -> None:
     prune_cache(list_stores(BlobStore(blob_store.user_folder())), everything=everything)
 
 
+@pytest.mark.processes
 def test_show_limit_and_prune(cli, blobs):
     cli = partial(cli, env={"MESHWIT_HOME": os.environ["MESHWIT_HOME"]})  # the usual one has journals of other tests
     old, recent = put(blobs, 1), put(blobs, 0)

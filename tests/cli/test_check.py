@@ -2,6 +2,10 @@
 
 import json
 
+import pytest
+
+pytestmark = pytest.mark.processes
+
 GOOD = "Job:Sum(Int:n)\n{\n    Int:m = n + 1;\n    Trace(m);\n}\n"
 FAULTY = "Job:Sum(Int:n)\n{\n    Int:m = k + n;\n    Trac(m);\n}\n"
 WARNED = "Job:Sum()\n{\n    Return(1);\n    Trace(2);\n}\n"

@@ -4,6 +4,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.processes
+
 UGLY = "Job:Sum(){Int:n=1+2 ;\n\n\n  Trace(n);}"
 NEAT = "Job:Sum()\n{\n    Int:n = 1 + 2;\n\n    Trace(n);\n}\n"
 

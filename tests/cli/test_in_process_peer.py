@@ -32,6 +32,8 @@ from meshwit.peer.control.runtime_file import RuntimeFile, member_folder
 from meshwit.peer.mesh_peer import MeshPeer
 from meshwit.peer.trust.file_lock import FileLock
 
+pytestmark = pytest.mark.processes
+
 PATIENCE_S = 120.0
 """For what takes two seconds on a free machine."""
 TAKES_PART = "no peer is running here: this command joins"

@@ -65,6 +65,7 @@ Job:Main()
 """
 
 
+@pytest.mark.processes
 def test_overwritten_files_are_listed(cli, script, tmp_path):
     ended = cli("run", script(REWRITES), "--here", "--root", ".")
     assert ended.returncode == 0
@@ -76,6 +77,7 @@ def test_overwritten_files_are_listed(cli, script, tmp_path):
     }
 
 
+@pytest.mark.processes
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("loop", "path", "left"),
@@ -142,6 +144,7 @@ def test_excluded_device_is_reported_once(capsys):
     assert capsys.readouterr().err == "Lab.Do without attic: has no controller Lab\n"
 
 
+@pytest.mark.processes
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("how", ["", "--quiet", "--json"])
 def test_missing_files_are_named_though_the_script_skips_them(cli, script, tmp_path, how):
@@ -174,6 +177,7 @@ Job:Half(Map:row) { Return(row.a / row.b); }
 """
 
 
+@pytest.mark.processes
 def test_value_warnings_show_their_line(cli, script):
     help = "write `Double(…) / …` to keep it, or `Int(… / …)` to drop it"
     found = "integer division drops the fraction: 5 / 2 is 2"
@@ -184,6 +188,7 @@ def test_value_warnings_show_their_line(cli, script):
     assert (warning["code"], warning["line"], warning["message"], warning["help"]) == ("WIT905", 5, found, help)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("look", "is_named"), [("Files.ReadText", False), ("Files.Hash", True)])
 def test_read_modify_write_is_not_an_overwrite(cli, script, tmp_path, look, is_named):
     (tmp_path / "log.txt").write_text("")
@@ -192,6 +197,7 @@ def test_read_modify_write_is_not_an_overwrite(cli, script, tmp_path, look, is_n
     assert ended.returncode == 0 and ("more than once" in ended.stderr) is is_named
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("loop", ["ForEach", "Grid.ForEach"])
 def test_files_that_two_loops_write_are_named(cli, script, loop):
     one = f'{loop}(x in NUMBERS) => Files.WriteText(x + ".txt", "");'
@@ -225,6 +231,7 @@ def test_skip_counts_once_per_iteration_across_leaders():
     assert [incidents(*reported[:count]).skipped_count for count in (1, 2, 3, 4)] == [1, 1, 2, 2]
 
 
+@pytest.mark.processes
 def test_inputs_beside_log_are_not_stale_results(cli, script):
     make = 'Job:Main() { ForEach(x in [1, 2]) => Files.WriteText("p/" + x + ".txt", ""); }'
     edit = """Job:Main() {
@@ -235,6 +242,7 @@ def test_inputs_beside_log_are_not_stale_results(cli, script):
         assert json.loads(cli("run", script(text), "--here", "--root", ".", "--json").stdout)["older_files"] == []
 
 
+@pytest.mark.processes
 def test_stale_files_are_reported_if_script_reads_results(cli, script):
     text = """Job:Main(Int:count) {
         ForEach(x in Int.Range(0, count)) => Files.WriteText("web/" + x + ".txt", "");
@@ -244,6 +252,7 @@ def test_stale_files_are_reported_if_script_reads_results(cli, script):
     assert [json.loads(cli(*run, count).stdout)["older_files"] for count in "32"] == [[], ["web/2.txt"]]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("step", ["Grid.ForEach(i in [1, 0])", "Grid.Sum(i in [1, 0], ProcessingOptions(Retries: 1))"])
 def test_handled_failure_is_not_skipped_and_leaves_no_folder(cli, script, tmp_path, step):
     text = f'Job:Main() {{ Try {{ Return({step} => Int(2 / i)); }} Catch {{ Trace("handled"); }} }}'

@@ -9,6 +9,8 @@ import pytest
 from meshwit.peer.trust.membership import create_mesh
 from meshwit.peer.trust.profile_store import Home
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture
 def home(tmp_path):

@@ -13,6 +13,8 @@ from cli_process import ROOT, environment
 from meshwit.client.device.new_controller import Names, controller_names
 from meshwit.client.errors import CommandError
 
+pytestmark = pytest.mark.processes
+
 
 def install(package: Path, site: Path) -> dict[str, str]:
     """What an installer does with a pure Python package, without the network: its modules, and its entry points.

@@ -249,6 +249,7 @@ Job:Main(StationCollection:stations, Station:home)
 """
 
 
+@pytest.mark.processes
 def test_records_are_given_as_json_on_the_command_line(cli, script, tmp_path: Path):
     about = tmp_path / "site" / "weather-1.0.dist-info"
     about.mkdir(parents=True)

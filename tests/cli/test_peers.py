@@ -20,6 +20,8 @@ from meshwit.peer.control.api import Finding, MeshEvent, OfferView, PendingView
 from tests.fake_peer import DEN, OTTER, OTTO, FakePeer, ServedPeer
 from tests.portability import needs_posix
 
+pytestmark = pytest.mark.processes
+
 WAITING = (
     PendingView(id="p" * 32, name="attic", words="otter violin", address="192.168.1.9", since_s=12),
     PendingView(id="q" * 32, name="cellar", words="crane butter", address="192.168.1.8", since_s=70),
@@ -54,8 +56,8 @@ ALL = [
 
 
 @pytest.mark.parametrize("words", ALL)
-def test_missing_peer_has_start_hint(cli, tmp_path, words):
-    done = cli(*words, "--home", str(tmp_path / "none"))
+def test_missing_peer_has_start_hint(cli_in_process, tmp_path, words):
+    done = cli_in_process(*words, "--home", str(tmp_path / "none"))
 
     assert done.returncode == 1
     assert done.stdout == ""

@@ -18,6 +18,8 @@ from tests.plugins.test_scene_archive import scene_with, write_image
 from tests.proof.table import frames
 from tests.selection import skip_as_not_applicable
 
+pytestmark = pytest.mark.processes
+
 __all__ = ["real_blender"]
 
 

@@ -226,12 +226,14 @@ def test_identical_result_does_not_adopt_user_file(tmp_path, monkeypatch):
     assert own.read_text() == "mine"
 
 
+@pytest.mark.processes
 def test_returned_variable_warns_once(cli, script, tmp_path):
     (tmp_path / "note.txt").write_text("a")
     ended = cli("run", script('Job:Main() { Blob:note = Blob("b"); Return(note); }'), "--here")
     assert ended.stderr.count("your own file note.txt") == 1
 
 
+@pytest.mark.processes
 def test_a_script_reads_the_same_file_each_time(cli, script, tmp_path):
     (tmp_path / "note.txt").write_text("a")
     path = script('Job:Main() { Blob:note = Blob(Files.ReadText("note.txt") + "b"); }')

@@ -15,6 +15,8 @@ from cli_process import environment
 from meshwit.cli.command_line import JOB_OPTIONS
 from meshwit.cli.parameters import OPTIONS
 
+pytestmark = pytest.mark.processes
+
 SUM = """
 Job:Sum(IntCollection:numbers, Int:start = 0)
 {

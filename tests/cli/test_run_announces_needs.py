@@ -8,6 +8,8 @@ from meshwit.client.connection import activity_notice
 from meshwit.client.errors import ExitCode
 from tests.fake_peer import FakePeer, ServedPeer
 
+pytestmark = pytest.mark.processes
+
 SCRIPT = """
 Job:Main()
 {

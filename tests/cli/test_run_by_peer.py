@@ -90,6 +90,7 @@ def test_shows_events_and_writes_blobs(jobs, options, tmp_path, capsys):
     assert (tmp_path / "out" / "picture.png").read_bytes() == b"bytes"
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("change", [{"here": True}, {"workers": 1}])
 def test_here_and_workers_run_in_process(jobs, options, tmp_path, capsys, change):
     with ServedJobs(tmp_path / "home", jobs):
@@ -99,11 +100,13 @@ def test_here_and_workers_run_in_process(jobs, options, tmp_path, capsys, change
     assert "returned = 4\n" in capsys.readouterr().out
 
 
+@pytest.mark.processes
 def test_without_a_peer_it_runs_here(options, capsys):
     assert run_script(options) is ExitCode.COMPLETED
     assert "returned = 4\n" in capsys.readouterr().out
 
 
+@pytest.mark.processes
 def test_peer_client_is_imported_lazily(cli, script, tmp_path):
     env = {"MESHWIT_HOME": str(tmp_path / "home"), "PYTHONPROFILEIMPORTTIME": "1"}
     done = cli("run", script("Job:Main() { Return(1); }"), "--plan", env=env)
@@ -118,6 +121,7 @@ def test_peer_client_is_imported_lazily(cli, script, tmp_path):
 OUTLINE = JobOutline("Main", [("n", "Int")], [Diagnostic("WIT602", "this is never used", (13, 16), "warning")])
 
 
+@pytest.mark.processes
 def test_peer_checked_script_needs_no_local_controllers(jobs, tmp_path, cli, script):
     def end(job: FakeJob) -> None:
         job.outline = OUTLINE
@@ -183,6 +187,7 @@ def test_errors_that_only_the_peer_finds_are_shown(jobs, options, tmp_path, caps
     assert "different controllers" in output
 
 
+@pytest.mark.processes
 def test_newly_installed_controller_runs_in_process(jobs, tmp_path, cli, script):
     def refuse(job: FakeJob) -> None:
         raise ScriptError([Diagnostic("WIT203", "unknown activity `Lottery.IsPrime`", (4, 8))], "", "job.wit")
@@ -320,6 +325,7 @@ def test_detach_prints_job_id(jobs, options, tmp_path, capsys):
     assert (jobs.submitted[0].keep_s, jobs.submitted[0].standbys) == (7200.0, 3)
 
 
+@pytest.mark.processes
 def test_detach_needs_peer(options):
     with pytest.raises(CommandError, match="no peer is running"):
         run_script(options._replace(detach=True))
@@ -372,6 +378,7 @@ def test_a_plan_is_shown_and_nothing_is_run(jobs, options, tmp_path, capsys):
     assert jobs.led == []
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("here", [True, False])
 def test_plan_without_other_devices(options, capsys, here):
     run_script(options._replace(plan=True, here=here))
@@ -384,6 +391,7 @@ def test_a_plan_needs_its_parameters_too(options):
         run_script(options._replace(plan=True, arguments=()))
 
 
+@pytest.mark.processes
 def test_peer_served_command_imports_no_leader():
     code = "import sys, meshwit.cli.commands.run; print(*sorted(sys.modules))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
@@ -392,6 +400,7 @@ def test_peer_served_command_imports_no_leader():
     assert not (heavy | {"logging", "subprocess", "concurrent.futures"}) & set(done.stdout.split())
 
 
+@pytest.mark.processes
 def test_local_job_imports_no_storage_or_video_code():
     code = "import sys, meshwit; meshwit.run('Job:A() { Return(1); }', here=True); print(*sorted(sys.modules))"
     loaded = set(subprocess.check_output([sys.executable, "-c", code], text=True).split())

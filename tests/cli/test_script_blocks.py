@@ -7,6 +7,8 @@ from tests.accounts import PATH
 from tests.cli.cli_process import environment
 from tests.examples.terminals import Terminal
 
+pytestmark = pytest.mark.processes
+
 FORMATS = "-inputFormat xml -outputFormat text"
 GET_DATE = "RwBlAHQALQBEAGEAdABlAA=="
 

@@ -97,6 +97,7 @@ def test_launchd_without_a_screen():
     assert plistlib.loads(made.content)["LimitLoadToSessionType"] == "Background"
 
 
+@pytest.mark.processes
 def test_restarts_only_on_failure(tmp_path):
     program = f"import pathlib, sys; at = pathlib.Path({str(tmp_path / 'log')!r}).open('a'); at.write('x'); at.close()"
     program += f"; sys.exit(0 if pathlib.Path({str(tmp_path / 'log')!r}).stat().st_size == 3 else 1)"
@@ -109,6 +110,7 @@ def test_restarts_only_on_failure(tmp_path):
 STATES = {"active\n": 0, "inactive\n": 3, "activating\n": 3, "failed\n": 3}
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("answer", "code"), STATES.items())
 @pytest.mark.skipif(sys.platform != "linux", reason="the commands are those of systemd")
 def test_status_reflects_peer(cli, tmp_path, answer, code):
@@ -156,6 +158,7 @@ def test_windows_arguments_are_quoted(word, quoted):
     assert quote_for_windows(word) == quoted
 
 
+@pytest.mark.processes
 def test_invalid_options_fail_at_install(cli):
     done = cli("service", "install", "--dry-run", "--", "--slots", "many")
     assert done.returncode == 2
@@ -177,6 +180,7 @@ def test_the_service_keeps_its_options_and_the_home(monkeypatch, tmp_path):
         check_options(["--background"])
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(sys.platform not in ("linux", "darwin", "win32"), reason="no service is known for this system")
 def test_a_dry_run_shows_everything_and_does_nothing(cli, tmp_path):
     places = {"HOME": str(tmp_path), "USERPROFILE": str(tmp_path), "XDG_CONFIG_HOME": "", "MESHWIT_HOME": ""}
@@ -220,6 +224,7 @@ def system(tmp_path, monkeypatch) -> Callable[[str, str], Path]:
     return play
 
 
+@pytest.mark.processes
 def test_launchd_retries_after_bootout(system, capsys):
     calls = system("darwin", '[ $1 != bootstrap ] || [ $(grep -c "^launchctl bootstrap" calls) -ge 3 ] || exit 5')
 
@@ -230,6 +235,7 @@ def test_launchd_retries_after_bootout(system, capsys):
     assert verbs == ["print", "bootout", "enable", "bootstrap", "bootstrap", "bootstrap"]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("code", "domain", "session"), [(0, "gui", None), (125, "user", "Background")])
 def test_launchd_detects_gui_session(system, capsys, code, domain, session):
     calls = system("darwin", f"case $2 in gui/*) exit {code};; esac")
@@ -243,6 +249,7 @@ def test_launchd_detects_gui_session(system, capsys, code, domain, session):
     assert plistlib.loads(agent.read_bytes()).get("LimitLoadToSessionType") == session
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("platform", "answer", "running"),
     [

@@ -5,11 +5,14 @@ import subprocess
 import sys
 import time
 
+import pytest
 from cli_process import environment
 
 from meshwit.cli.commands.top import FROZEN, KEYS, job_view
 from meshwit.peer.control.api import JobView
 from tests.fake_jobs import FakeJobs, ServedJobs
+
+pytestmark = pytest.mark.processes
 
 
 def test_unfinished_jobs_have_a_bar():

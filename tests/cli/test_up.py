@@ -157,8 +157,8 @@ def test_background_gets_all_options_except_token(cli):
         ("--background", "--plain"),
     ],
 )
-def test_wrong_options_are_usage_errors(cli, words):
-    done = cli("up", *words)
+def test_wrong_options_are_usage_errors(cli_in_process, words):
+    done = cli_in_process("up", *words)
 
     assert done.returncode == 2
     assert words[0] in done.stderr
@@ -167,6 +167,7 @@ def test_wrong_options_are_usage_errors(cli, words):
 # --- in the foreground -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.processes
 @posix
 @pytest.mark.parametrize("number", ["SIGINT", "SIGTERM", "SIGHUP"])
 def test_a_signal_stops_the_peer_cleanly(home, number):
@@ -183,6 +184,7 @@ def test_a_signal_stops_the_peer_cleanly(home, number):
     assert not (home / "peers" / "1" / "control.json").exists()
 
 
+@pytest.mark.processes
 def test_down_stops_peer(home, cli):
     with foreground(home) as process:
         until(lambda: find_all(home)[0])
@@ -191,6 +193,7 @@ def test_down_stops_peer(home, cli):
         process.communicate()
 
 
+@pytest.mark.processes
 def test_json_lines_begin_with_the_mesh(home, cli):
     with foreground(home, "--json") as process:
         assert process.stdout is not None
@@ -202,6 +205,7 @@ def test_json_lines_begin_with_the_mesh(home, cli):
     assert first["mesh"]["name"] == "anna@den"
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("name", "code", "said"),
     [
@@ -217,6 +221,7 @@ def test_a_peer_that_cannot_start_says_why(home, name, code, said):
     assert said in err
 
 
+@pytest.mark.processes
 @posix
 def test_second_peer_is_not_started_by_accident(home):
     with foreground(home) as first:
@@ -229,6 +234,7 @@ def test_second_peer_is_not_started_by_accident(home):
     assert "den is already running on this device" in err
 
 
+@pytest.mark.processes
 @posix
 def test_repeated_up_reports_running_peer(home):
     import pty  # noqa: PLC0415  there is none on Windows
@@ -252,6 +258,7 @@ def test_repeated_up_reports_running_peer(home):
     assert b"meshwit up --name NAME" in seen
 
 
+@pytest.mark.processes
 @posix
 def test_no_code_prompt_without_terminal(home):
     with foreground(home, "--name", "waits") as process:
@@ -301,6 +308,7 @@ class Terminal:
         assert os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1]) == 0
 
 
+@pytest.mark.processes
 @posix
 def test_code_prompt_then_table(home):
     """A wrong code first; then the right one, the table, Ctrl-C."""
@@ -318,6 +326,7 @@ def test_code_prompt_then_table(home):
         terminal.reads("stopping")
 
 
+@pytest.mark.processes
 @posix
 def test_code_prompt_for_background_peer(home):
     with Terminal("--home", str(home), "--name", "asks", "--background") as terminal:
@@ -332,6 +341,7 @@ def test_code_prompt_for_background_peer(home):
     assert len(find_all(home)[0]) == 1
 
 
+@pytest.mark.processes
 @posix
 def test_empty_code_waits_in_background(home):
     with Terminal("--home", str(home), "--name", "asks", "--background") as terminal:
@@ -343,6 +353,7 @@ def test_empty_code_waits_in_background(home):
     process.wait(30)
 
 
+@pytest.mark.processes
 @posix
 def test_closing_terminal_at_prompt_exits(home):
     import pty  # noqa: PLC0415  there is none on Windows
@@ -366,6 +377,7 @@ def test_closing_terminal_at_prompt_exits(home):
 # --- in the background -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.processes
 def test_background_peer_persists_and_logs(home):
     started = start_in_background(UpOptions(home=home, name="den"), background(home, "den"))
 
@@ -378,6 +390,7 @@ def test_background_peer_persists_and_logs(home):
     assert started.log == str(home / "peers" / "1" / "peer.log")
 
 
+@pytest.mark.processes
 def test_background_log_is_rotated(home):
     log = Path(start_in_background(UpOptions(home=home, name="den"), background(home, "den")).log)
     older = log.with_name("peer.log.1")
@@ -390,6 +403,7 @@ def test_background_log_is_rotated(home):
     assert "months of lines" in older.read_text() and "months of lines" not in log.read_text()
 
 
+@pytest.mark.processes
 def test_background_error_is_propagated(home):
     with pytest.raises(CommandError) as raised:
         start_in_background(UpOptions(home=home), background(home, "fails"))
@@ -398,6 +412,7 @@ def test_background_error_is_propagated(home):
     assert raised.value.code == ExitCode.FAILED
 
 
+@pytest.mark.processes
 def test_a_bug_in_the_background_process_is_shown(home):
     with pytest.raises(CommandError, match="bug in meshwit") as raised:
         start_in_background(UpOptions(home=home), background(home, "breaks"))
@@ -405,6 +420,7 @@ def test_a_bug_in_the_background_process_is_shown(home):
     assert raised.value.code == ExitCode.BUG
 
 
+@pytest.mark.processes
 def test_background_start_is_non_interactive(home, capsys):
     started = start_in_background(UpOptions(home=home), background(home, "waits"))
     process = psutil.Process(started.pid)
@@ -419,6 +435,7 @@ def test_background_start_is_non_interactive(home, capsys):
     process.wait(30)
 
 
+@pytest.mark.processes
 def test_pending_background_peer_is_shown_and_stoppable(home, cli):
     """It answers nobody yet: without that it would wait for ever, unseen."""
     started = start_in_background(UpOptions(home=home), background(home, "waits"))
@@ -432,6 +449,7 @@ def test_pending_background_peer_is_shown_and_stoppable(home, cli):
     assert "no peer is running" in cli("down", "--home", str(home)).stderr
 
 
+@pytest.mark.processes
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "command",
@@ -464,6 +482,7 @@ def test_reused_pid_is_left_alone(home):
     assert list(home.iterdir()) == []
 
 
+@pytest.mark.processes
 @posix
 def test_new_peer_replaces_pending_one(home):
     started = start_in_background(UpOptions(home=home), background(home, "waits"))
@@ -494,6 +513,7 @@ def test_unwritable_log_is_not_fatal(tmp_path):
     print("lost", file=LogFile(tmp_path / "file" / "peer.log"))
 
 
+@pytest.mark.processes
 @posix
 def test_restart_keeps_process_and_joins(home, monkeypatch):
     monkeypatch.setenv("MESHWIT_INVITE", "into a mesh that was merged since")

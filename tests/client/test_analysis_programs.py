@@ -10,6 +10,8 @@ import pytest
 
 import meshwit
 
+pytestmark = pytest.mark.processes
+
 ROOT = Path(__file__).parents[2]
 MOVES = """
 import os, helpers

@@ -12,6 +12,8 @@ import pytest
 from meshwit.plugins.discovery import installed
 from tests.served_engine import ServedEngine
 
+pytestmark = pytest.mark.processes
+
 ROOT = Path(__file__).parents[2]
 PROGRAM = Path(__file__).parent / "program"
 

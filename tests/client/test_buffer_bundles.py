@@ -46,6 +46,7 @@ def test_a_sliding_window_stores_at_most_one_blob(send):
     assert len(set().union(*(send(frames[start : start + 8])[1] for start in range(12)))) <= 1
 
 
+@pytest.mark.processes
 def test_each_call_has_a_private_copy_of_the_current_values():
     def total(weights):
         weights[3] += 1

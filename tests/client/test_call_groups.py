@@ -13,6 +13,8 @@ from meshwit.client.executor import call_durations, map_read_ahead
 from meshwit.plugins.discovery import installed
 from tests.served_engine import ServedEngine
 
+pytestmark = pytest.mark.processes
+
 COUNT = 600
 LONG_S = 0.2
 

@@ -62,6 +62,7 @@ print("all done")
 """
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(bool(missing()), reason=missing())
 def test_api_matches_commands(tmp_path):
     with Netlab(1) as lab:

@@ -7,6 +7,8 @@ import pytest
 
 import meshwit
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture(scope="module")
 def executor():

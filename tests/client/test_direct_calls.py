@@ -22,6 +22,8 @@ from meshwit.pycall.local_connection import Listener, connect
 from meshwit.pycall.worker import served_calls
 from tests.served_engine import ServedEngine
 
+pytestmark = pytest.mark.processes
+
 MANY = 10_000
 """Calls after which even a busy machine has made some directly."""
 

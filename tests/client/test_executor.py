@@ -29,6 +29,8 @@ from meshwit.client.task_errors import StreamEndedError, TaskError
 from tests import importable
 from tests.patience import PATIENCE_S
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture(scope="module", autouse=True)
 def session(tmp_path_factory: pytest.TempPathFactory) -> Iterator[meshwit.Session]:

@@ -4,6 +4,8 @@ import pytest
 
 from tests.client.test_main_assignments import Folder
 
+pytestmark = pytest.mark.processes
+
 PROGRAM = """
 import csv, dataclasses, functools, multiprocessing, pickle, sqlite3, mpmath, model
 csv.field_size_limit(10**8)

@@ -23,7 +23,7 @@ from meshwit.client import session as client
 from tests import importable
 from tests.selection import skip_as_not_applicable
 
-pytestmark = pytest.mark.also_in("lowest")
+pytestmark = [pytest.mark.processes, pytest.mark.also_in("lowest")]
 
 ROOT = Path(__file__).parents[2]
 

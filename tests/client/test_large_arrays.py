@@ -13,6 +13,8 @@ from meshwit.peer.exec.shared_memory import segments_max
 from meshwit.pycall.pickling.array_buffers import VIEWED_BYTES_MIN
 from meshwit.system import private_mappings
 
+pytestmark = pytest.mark.processes
+
 SIZE = VIEWED_BYTES_MIN // 8
 needs_mappings = pytest.mark.skipif(not private_mappings.is_supported(), reason="this system copies arrays")
 

@@ -118,6 +118,7 @@ def test_very_many_objects_are_packed_each_time(pack):
     assert pack(function).code != first.code
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("method", ["pool", "map"])
 def test_maps_see_changes_in_place(pool, method):
     array, table = np.zeros(100_000), {number: (number, [0]) for number in range(20_000)}
@@ -129,6 +130,7 @@ def test_maps_see_changes_in_place(pool, method):
         table[6][1][0] += 1
 
 
+@pytest.mark.processes
 def test_slow_packing_is_reported_once_by_name(pool, caplog):
     class Slow:
         def __reduce__(self):

@@ -14,7 +14,7 @@ import pytest
 from meshwit.pycall.pickling_errors import annotate_pickling_error
 from tests.client.program import like_spawn
 
-pytestmark = pytest.mark.also_in("lowest")
+pytestmark = [pytest.mark.processes, pytest.mark.also_in("lowest")]
 
 ROOT = Path(__file__).parents[2]
 

@@ -11,6 +11,8 @@ import pytest
 
 from meshwit.pycall.caller_context import CallerContext
 
+pytestmark = pytest.mark.processes
+
 pytest.importorskip("mpmath")
 pytest.importorskip("PIL")
 

@@ -9,6 +9,8 @@ import pytest
 import meshwit
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE, reduced
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture
 def mapped(tmp_path):

@@ -19,6 +19,8 @@ from meshwit.plugins.discovery import installed
 from tests.patience import PATIENCE_S
 from tests.served_engine import ServedEngine
 
+pytestmark = pytest.mark.processes
+
 SCRIPT = """
 Job:Shout(StringCollection:words)
 {

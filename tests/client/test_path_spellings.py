@@ -12,6 +12,8 @@ import pytest
 from tests.accounts import COPIES, pin_default_folders
 from tests.programs.hosts import Shell, separate_hosts
 
+pytestmark = pytest.mark.processes
+
 HABITS = Path(__file__).with_name("path_habits.py")
 REFUSALS = {
     "credentials": "credentials",

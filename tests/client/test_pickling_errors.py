@@ -6,6 +6,8 @@ import pytest
 
 import meshwit
 
+pytestmark = pytest.mark.processes
+
 guard = threading.Lock()
 
 

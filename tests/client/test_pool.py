@@ -13,6 +13,8 @@ import pytest
 import meshwit
 from tests.file_view.user_hosts import desk_of
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture(scope="module")
 def pool():

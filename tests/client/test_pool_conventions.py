@@ -23,6 +23,8 @@ from tests.accounts import COPIES
 from tests.file_view.user_hosts import desk_of
 from tests.patience import PATIENCE_S
 
+pytestmark = pytest.mark.processes
+
 SLOTS = 3
 needs_inheritance = pytest.mark.skipif(not hasattr(reduction, "sendfds"), reason="needs to send file descriptors")
 

@@ -11,6 +11,8 @@ from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.model.durations import format_duration
 from tests.portability import IS_WINE
 
+pytestmark = pytest.mark.processes
+
 PROGRAM = """
 import meshwit
 

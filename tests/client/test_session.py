@@ -115,11 +115,13 @@ def test_run_file(session, tmp_path):
     assert session.run(path, [1]).returned == session.run(str(path), [1]).returned == [1, "done"]
 
 
+@pytest.mark.processes
 def test_compiled_script_is_reusable(session):
     program = meshwit.compile(GRID, registry=registry())
     assert [session.run(program, count).returned for count in (3, 0, 500)] == [[3], [0], [500]]
 
 
+@pytest.mark.processes
 def test_results_of_many_tasks_are_in_order(session):
     assert session.run(GRID, 5000).variables["ys"] == list(range(0, 10_000, 2))
 
@@ -232,6 +234,7 @@ def test_cancel_during_async_start_leaves_no_job():
 # --- events ------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.processes
 def test_events_are_ordered(session):
     watched = Watched(session, GRID, 50)
     watched.ends()
@@ -247,6 +250,7 @@ def test_events_are_ordered(session):
     assert (last.done, last.total, last.failed) == (50, 50, 0)
 
 
+@pytest.mark.processes
 def test_worker_lanes_are_reported(session, tmp_path):
     gate = tmp_path / "gate"
     watched = Watched(session, f'Job:Main() {{ Int:x = Mischief.WaitFor("{gate.as_posix()}"); }}')
@@ -256,6 +260,7 @@ def test_worker_lanes_are_reported(session, tmp_path):
     assert watched.ends().variables == {"x": 0}
 
 
+@pytest.mark.processes
 def test_watcher_exception_does_not_affect_job(session):
     """Its fault is not the job's."""
 
@@ -271,6 +276,7 @@ def test_watcher_exception_does_not_affect_job(session):
 # --- pause and cancel --------------------------------------------------------------------------------------------
 
 
+@pytest.mark.processes
 def test_paused_job_starts_no_tasks(session, tmp_path):
     gate, mark = tmp_path / "gate", tmp_path / "mark"
     watched = Watched(
@@ -295,6 +301,7 @@ def test_paused_job_starts_no_tasks(session, tmp_path):
     assert any(isinstance(event, events.Resumed) for event in watched.seen)
 
 
+@pytest.mark.processes
 def test_cancel_kills_process_tree(session, tmp_path):
     note = tmp_path / "note"
     watched = Watched(
@@ -320,6 +327,7 @@ def _appeared(path: Path) -> str:
     raise AssertionError(f"{path} never appeared")
 
 
+@pytest.mark.processes
 def test_cancel_keeps_partial_results(session, tmp_path):
     count = 40
     watched = Watched(
@@ -339,6 +347,7 @@ def test_cancel_keeps_partial_results(session, tmp_path):
     assert outcome.partial == {"ys": {number: number for number in range(count - 1)}}
 
 
+@pytest.mark.processes
 def test_cancelling_twice_or_late_does_nothing(session):
     watched = Watched(session, "Job:Main() { Return(1); }")
     outcome = watched.ends()
@@ -361,6 +370,7 @@ def test_cancel_busy_loop(session):
 # --- several jobs ------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.processes
 def test_concurrent_jobs_are_isolated(session, tmp_path):
     """Each waits for what another one does."""
     first, second = tmp_path / "first", tmp_path / "second"
@@ -403,6 +413,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.processes
 def test_a_closed_session_leaves_no_process(tmp_path):
     """A program of its own: nothing that other tests started counts."""
     (tmp_path / "short.py").write_text(PROCESSES)
@@ -430,6 +441,7 @@ def test_closed_session_raises():
         short.run("Job:Main() { Return(1); }")
 
 
+@pytest.mark.processes
 def test_captured_value_of_unrelated_type(session):
     script = """
     Job:Main()
@@ -484,6 +496,7 @@ def test_warnings_of_the_checker_are_logged(tmp_path, caplog, encoding):
     assert "rate.wit:2: WIT905" in caplog.text
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("left", [["a.jpg"], []])
 def test_stale_files_are_logged_with_any_suffix(tmp_path, monkeypatch, caplog, left):
     monkeypatch.chdir(tmp_path)

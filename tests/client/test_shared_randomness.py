@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.processes
+
 PROGRAM = """
 import functools, random, sys, numpy as np, meshwit
 rng = np.random.default_rng(5)

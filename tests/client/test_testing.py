@@ -22,6 +22,8 @@ from meshwit.plugins import (
 from meshwit.testing import context_in, scripts_with
 from tests.portability import needs_posix
 
+pytestmark = pytest.mark.processes
+
 
 class Reel(ScriptRecord):
     """Where a shot is."""

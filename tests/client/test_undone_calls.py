@@ -15,6 +15,8 @@ from tests.client import changing_calls
 from tests.gates import GATED, serve_gates
 from tests.programs.hosts import Shell, separate_hosts
 
+pytestmark = pytest.mark.processes
+
 needs_shell = pytest.mark.skipif(os.sep != "/", reason="it uses the programs of POSIX")
 
 

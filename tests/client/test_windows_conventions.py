@@ -11,7 +11,7 @@ import sys
 
 import pytest
 
-pytestmark = pytest.mark.also_in("lowest")
+pytestmark = [pytest.mark.processes, pytest.mark.also_in("lowest")]
 FOLLOW = """
 import os
 from meshwit.pycall.caller_system import CallerSystem

@@ -11,6 +11,8 @@ import pytest
 from meshwit.lang.syntax.lexer import CONSTANT, END, NAME, NUMBER, STRING, tokenize
 from meshwit.lang.syntax.parser import DEFAULT_LIMITS
 
+pytestmark = pytest.mark.processes
+
 ROOT = Path(__file__).parents[2]
 VSCODE = ROOT / "editors" / "vscode"
 SCRIPTS = sorted([*ROOT.glob("examples/*.wit"), *ROOT.glob("tests/lang/book/*.wit")])

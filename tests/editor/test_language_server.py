@@ -7,7 +7,7 @@ from tests.editor.editor import URI, Editor, RefusedError, texts_of
 from tests.fake_jobs import ServedJobs
 from tests.fake_peer import DEN, OTTER
 
-pytestmark = pytest.mark.also_in("lowest")
+pytestmark = [pytest.mark.processes, pytest.mark.also_in("lowest")]
 
 pytest.importorskip("pygls", reason="needs the extra `editor`")
 

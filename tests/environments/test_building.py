@@ -27,6 +27,8 @@ from meshwit.pycall.caller_context import CallerContext
 from meshwit.system import SYSTEM
 from tests.environments.packages import FOREIGN, install, layered_python, publish, uv
 
+pytestmark = pytest.mark.processes
+
 CALLER = CallerPython(THIS_PYTHON, sys.executable, (), ())
 
 

@@ -23,6 +23,8 @@ from tests.mesh.devices import label_devices
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, own_devices
 
+pytestmark = pytest.mark.processes
+
 OTHER_PYTHON = os.environ.get("MESHWIT_TEST_OTHER_PYTHON")
 AWAY = "--requires 'not home'"
 

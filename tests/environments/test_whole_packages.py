@@ -46,6 +46,7 @@ def test_the_limit_can_be_changed():
         find_budget({LIMIT_VARIABLE: "all"}, 10**12)
 
 
+@pytest.mark.processes
 @on_linux
 def test_the_queue_has_all_recorded_files_of_a_python_and_no_others(tmp_path):
     packages = copied_python(tmp_path / "env")
@@ -86,6 +87,7 @@ def test_dpkg_and_conda_name_the_owners_of_files(tmp_path):
     assert found == {"mkl": (plugin, used), "lua-base": (program,), "lua-modules": (module,), "zlib1g": (library,)}
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(not os.path.exists("/var/lib/dpkg/status"), reason="needs dpkg")
 def test_the_owner_of_sed_has_the_files_that_dpkg_lists():
     listed = subprocess.check_output(["dpkg", "--listfiles", "sed"]).splitlines()

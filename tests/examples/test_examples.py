@@ -10,6 +10,8 @@ import pytest
 from tests.examples.example_runner import EXAMPLES, run_example
 from tests.portability import require_mitsuba
 
+pytestmark = pytest.mark.processes
+
 
 def test_film_example_produces_video(tmp_path: Path) -> None:
     """As many frames as asked for, of the size asked for, playable, and not all the same picture."""

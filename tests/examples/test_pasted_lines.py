@@ -20,6 +20,8 @@ from meshwit.cli.app import COMMANDS, load
 from tests.examples.terminals import Terminal
 from tests.test_docs import ROOT, blocks, commands
 
+pytestmark = pytest.mark.processes
+
 RECORDER = """#!/bin/sh
 printf '%s\\0' "${0##*/}" "$@" > "$CALLS/$$"
 """

@@ -30,6 +30,8 @@ from tests.exchange.meshes import commands, contacts, find_lenders, member, mesh
 from tests.exchange.strangers import OFFER, fresh_key, post_from, signed_offer, stranger_at
 from tests.exchange.test_finding_lenders import no_errors_logged, send  # noqa: F401
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 
 

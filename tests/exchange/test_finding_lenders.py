@@ -27,6 +27,8 @@ from tests.mesh.devices import wait_for
 from tests.netlab import require_netlab
 from tests.sandboxes import sandbox_of
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture(autouse=True)
 def no_errors_logged(caplog):

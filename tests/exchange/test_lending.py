@@ -25,6 +25,8 @@ from tests.exchange.borrowers import ITEM, PROGRAMS, ScriptedBorrower, constant,
 from tests.exchange.meshes import contacts, find_lenders, member, meshes, use_board
 from tests.sandboxes import sandbox_of
 
+pytestmark = pytest.mark.processes
+
 
 def views(device):
     return device.peer.exchange.lender.views()

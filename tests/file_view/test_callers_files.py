@@ -11,6 +11,8 @@ from tests.gates import serve_gates
 from tests.mesh.devices import wait_for
 from tests.programs.hosts import adopt
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 needs_gcc = pytest.mark.skipif(not shutil.which("gcc"), reason="needs gcc")
 CALLS = """

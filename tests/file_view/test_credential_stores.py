@@ -59,6 +59,7 @@ def test_only_stores_are_private(tmp_path, path, is_private):
     assert ExportedFiles(os.fsencode(tmp_path), {"HOME": "/home/dummy"}, ()).is_private(path) == is_private
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("setup", "file"),
     [
@@ -74,6 +75,7 @@ def test_the_named_remedy_lets_a_task_count_without_the_store(away, setup, file)
     assert away(f"{setup}; each {remedy} sh ::: fetch").stdout == "anonymous\n"
 
 
+@pytest.mark.processes
 def test_a_hidden_store_is_neither_listed_nor_replaced(away):
     done = away("echo dummy > ~/.pypirc; each --local ~/.pypirc 'ls -A ~; echo {} > ~/.pypirc' ::: new", 1)
     assert away.folder.name in done.stdout and ".pypirc" not in done.stdout

@@ -9,6 +9,8 @@ from tests.file_view.system_stand_ins import write_files
 from tests.file_view.user_hosts import desk_of
 from tests.portability import require_programs
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 AWAY = "meshwit exec --requires 'not home'"
 TAKE_LISTENER = """

@@ -8,6 +8,8 @@ import pytest
 from tests.accounts import NO_RECALL, pin_default_folders
 from tests.file_view.user_hosts import desk_of
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 
 

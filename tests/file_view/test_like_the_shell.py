@@ -5,6 +5,8 @@ import pytest
 from tests.file_view.user_hosts import desk_of
 from tests.workspace.generated_jobs import describe
 
+pytestmark = pytest.mark.processes
+
 POLL = "for n in 1 2 3 4 5 6 7 8 9; do [ -e a.won ]; sleep 0.3; done"
 EITHER_WINS = "if [ ! -e a.won -a -e b.won ]; then mv b.won a.won; fi"
 COUNT = "n=$(cat ../.cache/n || echo 0); sleep 1; echo $((n + 1)) > ../.cache/n"

@@ -21,6 +21,8 @@ from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape
 from meshwit.workspace.live_paths import LivePaths
 from tests.file_view.user_hosts import require_views
 
+pytestmark = pytest.mark.processes
+
 SEND = "echo > ../scratch; mv ../scratch state"
 """Renaming a checkpoint into place sends the logs too, without waiting for a tick."""
 

@@ -11,6 +11,8 @@ from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import ROOT
 from tests.portability import needs_linux
 
+pytestmark = pytest.mark.processes
+
 ABSENT = {
     "fcntl": r"F_OFD_\w+|F_[GS]ETPIPE_SZ|F_\w*SEAL\w*|FICLONE\w*",
     "mmap": r"MADV_(NO)?HUGEPAGE|MADV_FREE",

@@ -86,6 +86,7 @@ def test_a_run_that_needs_a_private_file_runs_at_home(both, desk, gates):
     ]
 
 
+@pytest.mark.processes
 def test_attack_access_by_other_owner_or_after_job(loopback, monkeypatch):  # noqa: F811
     monkeypatch.setenv("XDG_CONFIG_HOME", str(loopback / "config"))
     (other_key := loopback / "config/meshwit/machines/attic/key.pem").parent.mkdir(parents=True)

@@ -8,6 +8,8 @@ import pytest
 from tests.file_view.user_hosts import desk_of
 from tests.workspace.generated_jobs import describe
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 CALLS = f"{sys.executable} -S {Path(__file__).with_name('random_calls.py')}"
 

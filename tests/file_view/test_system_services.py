@@ -15,6 +15,8 @@ from tests.file_view.user_hosts import desk_of
 from tests.jobs.laptop_mesh import OPTIONS, LaptopMesh
 from tests.portability import require_programs
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 SOCKETS = "run/nvidia-persistenced/socket", "run/nvidia-fabricmanager/socket", "tmp/nvidia-mps/control"
 SNAP = """#!/bin/sh

@@ -8,6 +8,8 @@ from tests.accounts import SECOND_GROUP
 from tests.file_view.user_hosts import desk_of
 from tests.gates import serve_gates
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 DESCRIBE = "find . -type f -printf '%p %m %n %G\\n' | sort; find . -type f | sort | xargs cksum"
 WRITERS = {

@@ -10,9 +10,12 @@ from meshwit.programs.write_fence import find_denied_path
 from tests.file_view.user_hosts import desk_of
 from tests.portability import require_programs
 
-pytestmark = pytest.mark.skipif(
-    not os.path.exists("/usr/share/locale/de/LC_MESSAGES/libc.mo"), reason="libc-l10n is not installed"
-)
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(
+        not os.path.exists("/usr/share/locale/de/LC_MESSAGES/libc.mo"), reason="libc-l10n is not installed"
+    ),
+]
 
 
 @pytest.fixture(scope="module")

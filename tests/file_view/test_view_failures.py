@@ -20,6 +20,8 @@ from tests.mesh.devices import wait_for
 from tests.netlab import command
 from tests.portability import needs_linux
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 SLOW_READ = "'(head -c 1M; sleep 2.01; cat) < {} | cksum > {}.sum'"
 ON_WORKER = 'grep -q "^ *61001 *61002 " /proc/self/uid_map'

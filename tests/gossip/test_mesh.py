@@ -152,6 +152,7 @@ def test_frozen_peer_is_declared_dead_and_recovers():
     assert victim in mesh.running
 
 
+@pytest.mark.long
 def test_long_sleep_causes_no_false_deaths():
     """Its messages are lost, and its links are closed when it wakes."""
     mesh = Mesh(seed=1).settled(8)
@@ -321,6 +322,7 @@ def large() -> Mesh:
     return mesh
 
 
+@pytest.mark.long
 def test_in_a_large_mesh_views_are_full_and_bounded(large):
     sizes = [len(gossip.alive()) for gossip in large.cores.values()]
     assert min(sizes) >= 20 and max(sizes) <= 24 + 20

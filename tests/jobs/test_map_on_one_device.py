@@ -4,6 +4,8 @@ import pytest
 
 from tests.file_view.user_hosts import desk_of
 
+pytestmark = pytest.mark.processes
+
 PROGRAM = """
 import pathlib, uuid, meshwit
 print(*next(meshwit.map(lambda _: (pathlib.Path("rate").read_text(), uuid.uuid4()), [1], name="rates")))

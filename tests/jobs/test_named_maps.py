@@ -12,6 +12,8 @@ import pytest
 from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.programs.hosts import Shell, separate_hosts
 
+pytestmark = pytest.mark.processes
+
 HEAD = "import dataclasses, functools, json, os, sys, time, uuid, meshwit\n"
 
 

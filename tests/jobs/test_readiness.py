@@ -121,6 +121,7 @@ def test_only_the_strings_that_reach_a_start_are_commands(source, expected):
     assert find_commands(ast.parse(source)) == expected
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(sys.platform != "linux", reason="uses the programs of Linux")
 @pytest.mark.parametrize("command", ["python main.py a", "nice python -u -W error main.py", "./main.py", "./wrap.sh"])
 def test_a_python_script_names_its_modules_programs_and_paths(tmp_path, command):
@@ -142,6 +143,7 @@ def test_a_python_script_names_its_modules_programs_and_paths(tmp_path, command)
     assert found.patterns == [*outside, "large/*", "late.py", "main.py"]
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(sys.platform != "linux", reason="uses the programs of Linux")
 @pytest.mark.parametrize(
     ("command", "expected"),

@@ -215,7 +215,11 @@ def session() -> Iterator[meshwit.Session]:
         yield made
 
 
-@pytest.mark.parametrize("example", read_book(), ids=str)
+@pytest.mark.parametrize(
+    "example",
+    [pytest.param(each, marks=pytest.mark.processes if "Grid." in each.text else ()) for each in read_book()],
+    ids=str,
+)
 def test_example(example: Example, session: meshwit.Session) -> None:
     """The language behaves as the book describes."""
     try:

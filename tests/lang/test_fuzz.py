@@ -1,6 +1,7 @@
 """Random texts: the front end of the language never fails or hangs, and formatting never changes the meaning."""
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -104,6 +105,7 @@ def test_mutations(data):
     check(text)
 
 
+@pytest.mark.long
 @bounded
 @given(st.data())
 def test_layout_of_good_scripts(data):

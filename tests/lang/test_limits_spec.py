@@ -21,6 +21,8 @@ from machine import Machine, compiled
 import meshwit
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 
+pytestmark = pytest.mark.processes
+
 TIMEOUT_S = 300
 PATIENCE_CPU_S = 60
 MEMORY_BYTES_MAX = 8 * 2**30

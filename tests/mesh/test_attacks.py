@@ -65,6 +65,8 @@ from tests.mesh.attack_harness import (
 )
 from tests.portability import IS_WINDOWS
 
+pytestmark = pytest.mark.processes
+
 __all__ = ["loopback"]
 
 Attack = Callable[[RunningPeer], Coroutine[Any, Any, None]]

@@ -11,6 +11,8 @@ from tests.mesh.devices import wait_for
 from tests.mesh.video_jobs import Studio, install, studio_of
 from tests.netlab import require_netlab
 
+pytestmark = pytest.mark.processes
+
 MAP = """
 import sys
 import time

@@ -9,7 +9,7 @@ import pytest
 from tests.mesh.devices import Device, devices, open_mesh, wait_for, wait_until_all_know
 from tests.netlab import require_netlab
 
-pytestmark = pytest.mark.usefixtures("needs_netlab")
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("needs_netlab")]
 
 
 @pytest.fixture(scope="module")

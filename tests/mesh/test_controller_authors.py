@@ -12,6 +12,8 @@ import pytest
 from tests.mesh.job_sites import WORK, Site, install, wait_for_exit
 from tests.netlab import Netlab, require_netlab
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture
 def site(tmp_path) -> Iterator[Site]:

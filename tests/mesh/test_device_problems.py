@@ -14,6 +14,8 @@ from meshwit.peer.monitors.device_alerts import SLEPT_S
 from tests.mesh.devices import Device, devices, open_mesh, wait_for, wait_until_all_know
 from tests.netlab import Netlab, command, require_netlab
 
+pytestmark = pytest.mark.processes
+
 Mesh = tuple[Netlab, Device, Device]
 
 

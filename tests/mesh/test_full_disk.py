@@ -10,6 +10,8 @@ from tests.mesh.devices import Device, devices, label_devices, open_mesh, wait_f
 from tests.mesh.test_remote_functions import results
 from tests.netlab import command, require_netlab
 
+pytestmark = pytest.mark.processes
+
 PROGRAM = """
 import logging
 

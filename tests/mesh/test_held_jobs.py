@@ -15,6 +15,8 @@ from tests.mesh.job_sites import ItemLog
 from tests.mesh.video_jobs import Studio, install, studio_of
 from tests.netlab import require_netlab
 
+pytestmark = pytest.mark.processes
+
 NAMES = ["eve", "fay", "gus"]
 SEND = """
 Job:SendIt(String:notes, String:gate)

@@ -14,7 +14,7 @@ SCRIPT = """Job:Main(String:file)
     String:first = Site.Work(0, "/dev/null", 0.0);
     Files.WriteText(file, first + " " + Site.Work(Int(Files.ReadText("item.txt")), "/dev/null", 0.0));
 }"""
-pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
+pytestmark = [pytest.mark.processes, pytest.mark.skipif(bool(missing()), reason=missing())]
 
 
 def test_each_job_gets_its_command_environment(tmp_path, monkeypatch):

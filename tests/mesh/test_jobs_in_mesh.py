@@ -16,6 +16,8 @@ from tests.mesh.devices import open_mesh, wait_for
 from tests.mesh.job_sites import WAIT, WORK, ItemLog, Site, install, wait_for_exit
 from tests.netlab import Netlab, require_netlab
 
+pytestmark = pytest.mark.processes
+
 NAMES = ["ash", "birch", "cedar", "dogwood"]
 BARE = "elm"
 """It lacks the controller."""

@@ -3,9 +3,13 @@
 import json
 import logging
 
+import pytest
+
 from meshwit.cli.hosting import json_log
 from meshwit.cli.hosting.json_log import JsonLog
 from tests.mesh.devices import devices, open_mesh, wait_for
+
+pytestmark = pytest.mark.processes
 
 SCRIPT = 'Job:Greet(String:name) { Return("Hello " + name); }\n'
 

@@ -21,7 +21,7 @@ Job:Main()
 }
 """
 MISSING = "1 item failed and was skipped:\n  item 1 (gone.txt)"
-pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
+pytestmark = [pytest.mark.processes, pytest.mark.skipif(bool(missing()), reason=missing())]
 
 
 @pytest.fixture(scope="module")

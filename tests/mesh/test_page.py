@@ -14,6 +14,8 @@ from tests.mesh.gallery import CHROMIUM, EVIL, ImageJob, browser_on, install, op
 from tests.mesh.job_sites import Site
 from tests.netlab import Netlab, require_netlab
 
+pytestmark = pytest.mark.processes
+
 PROXY = """
 import asyncio, re, sys
 

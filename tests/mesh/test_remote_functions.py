@@ -17,6 +17,8 @@ from tests.mesh.devices import Device, devices, label_devices, open_mesh, wait_f
 from tests.netlab import require_netlab
 from tests.programs.hosts import own_devices, permanent_folder
 
+pytestmark = pytest.mark.processes
+
 PROGRAM = Path(__file__).parents[1] / "client" / "program"
 START = (
     GATED

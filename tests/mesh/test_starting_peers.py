@@ -13,6 +13,8 @@ import pytest
 from meshwit.peer.control import runtime_file
 from tests.mesh.devices import Device, devices, wait_for
 
+pytestmark = pytest.mark.processes
+
 SYSTEMCTL = """#!/bin/sh
 [ "$2" != is-active ] || echo active
 [ "$2" = restart ] || exit 0

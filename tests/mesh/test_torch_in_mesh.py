@@ -11,6 +11,7 @@ from tests.mesh.devices import devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 
 pytestmark = [
+    pytest.mark.processes,
     pytest.mark.skipif(not is_installed("torch"), reason="torch is not installed"),
     pytest.mark.only_in("torch"),
 ]

@@ -13,6 +13,8 @@ from tests.mesh.video_jobs import FIRST, FRAMES, Studio, VideoJob, hash_frames, 
 from tests.netlab import require_netlab
 from tests.portability import require_mitsuba
 
+pytestmark = pytest.mark.processes
+
 NAMES = ["ada", "bob", "cleo", "dan"]
 IN_FLIGHT = 2
 """Frames of one device that may be lost with it: one that runs, one whose result nobody else had yet."""

@@ -11,6 +11,8 @@ from meshwit.peer.leader.file_sending import SMALL_BYTES_MAX
 from meshwit.peer.protocol.tasks import AssignBatch, OpenStep, TaskResults, span
 from tests.peer.worker.small_engines import Stranger, WatchedJob, small_mesh, until
 
+pytestmark = pytest.mark.processes
+
 THERE = """ProcessingOptions(Requires: "peer == 'e1'")"""
 SKIP_THERE = """ProcessingOptions(Requires: "peer == 'e1'", OnError: "Skip")"""
 COUNT = "Text.WordFrequencies(Files.ReadText(p))"

@@ -16,6 +16,8 @@ from tests.peer.worker.small_engines import WatchedJob, small_mesh
 from tests.released.members import members
 from tests.released.releases import TODAY
 
+pytestmark = pytest.mark.processes
+
 TEXTS = [" ".join(f"word{number * step % 101}" for number in range(150)) for step in range(1, 9)]
 CODEC = Codec()
 

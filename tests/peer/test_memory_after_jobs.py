@@ -71,6 +71,7 @@ def held_of(engine: JobEngine) -> dict[str, int]:
     }
 
 
+@pytest.mark.processes
 def test_finished_job_keeps_only_name_and_holders(tmp_path: Path, monkeypatch):
     monkeypatch.setattr(replicated_jobs, "RELEASE_S", 0.0)
 
@@ -118,6 +119,7 @@ def test_finished_job_keeps_only_name_and_holders(tmp_path: Path, monkeypatch):
     asyncio.run(main())
 
 
+@pytest.mark.processes
 def test_unfollowed_job_leaves_no_reference_cycles(tmp_path: Path):
     async def main() -> None:
         async with JobEngine(registry(), PeerSettings(workers=1, blobs=tmp_path / "blobs")) as engine:
@@ -226,6 +228,7 @@ asyncio.run(main(int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]))
 LARGE = 6 * memory_release.GROWN_BYTES
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("count", "size", "past"), [(1, LARGE, "none"), (1, LARGE, "freed"), (1, LARGE, "shrunk"), (50_000, 2, "none")]
 )

@@ -20,6 +20,8 @@ from meshwit.peer.replication import log_recorder
 from meshwit.peer.replication.store import job_store, replay
 from tests.peer.worker.small_engines import WatchedJob, small_mesh, until
 
+pytestmark = pytest.mark.processes
+
 MATRIX = "Matrix:m = Matrix(100, 100, Random.Numbers(10000));"
 TEXTS = "Job:Main() { Int:n = 0; Loop(30) { String:t = Lab.Text(1, 100000); n = n + t.Length; Trace(n); } Return(n); }"
 

@@ -15,6 +15,8 @@ from meshwit.peer.mesh.peer_records import encode
 from meshwit.peer.mesh.saved_state import load_state
 from tests.peer.mesh.small_peers import founded, isolate_peers, run_in_lab
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture(autouse=True)
 def _isolated(monkeypatch, tmp_path):

@@ -14,6 +14,8 @@ from meshwit.pycall.caller_context import CallerContext
 from meshwit.pycall.pickling.call_pickles import pickled
 from tests.peer.mesh.small_peers import founded, isolate_peers, run_in_lab
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture(autouse=True)
 def _isolated(monkeypatch, tmp_path):

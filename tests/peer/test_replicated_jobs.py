@@ -22,6 +22,8 @@ from meshwit.peer.replication.settings import GRACE_S
 from meshwit.peer.replication.store import history_store, store_service
 from tests.peer.worker.small_engines import WatchedJob, registry, small_mesh, until
 
+pytestmark = pytest.mark.processes
+
 SCRIPT = """
 Job:Main(Int:count, Int:size)
 {

@@ -15,6 +15,8 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.engine import JobEngine, PeerSettings
 from tests.peer.worker.small_engines import WatchedJob, registry, until
 
+pytestmark = pytest.mark.processes
+
 SKIP = 'ProcessingOptions(OnError: "Skip")'
 
 

@@ -4,7 +4,11 @@ import asyncio
 import subprocess
 import sys
 
+import pytest
+
 from meshwit.peer.cache import scratch_sweep
+
+pytestmark = pytest.mark.processes
 
 WORKER = """
 import pathlib, zipfile

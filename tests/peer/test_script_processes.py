@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 
 import psutil
+import pytest
 
 import meshwit
 from meshwit import events
@@ -18,6 +19,8 @@ from meshwit.peer.protocol.large_outcome import LargeOutcome
 from meshwit.peer.protocol.timeline import TimelineWindow
 from meshwit.plugins.discovery import installed
 from tests.peer.worker.small_engines import WatchedJob, until
+
+pytestmark = pytest.mark.processes
 
 WAITS_FOR_FILE = """Job:Main() {
     StringCollection:upper = Grid.ForEach(word in ["a", "b"]) => Text.Upper(word);

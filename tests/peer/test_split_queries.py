@@ -9,6 +9,8 @@ from meshwit.plugins.registry import Registry
 from tests.peer.worker import small_engines
 from tests.peer.worker.small_engines import WatchedJob, small_mesh, until
 
+pytestmark = pytest.mark.processes
+
 SCRIPT = """Job:Main() {{
     Array:parts = {parts};
     String:sql = "SELECT n % 2 AS k, sum(n) AS s FROM part GROUP BY k";

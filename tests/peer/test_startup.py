@@ -13,6 +13,8 @@ from meshwit.peer.mesh.saved_state import load_state
 from meshwit.peer.startup import member_name
 from tests.peer.mesh.small_peers import choose_port, founded, isolate_peers, run_in_lab
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture(autouse=True)
 def _isolated(monkeypatch, tmp_path):

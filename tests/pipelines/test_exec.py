@@ -9,7 +9,10 @@ from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for
 from tests.programs.hosts import Shell
 
-pytestmark = pytest.mark.skipif(sys.platform == "win32" or not shutil.which("bash"), reason="needs a POSIX shell")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform == "win32" or not shutil.which("bash"), reason="needs a POSIX shell"),
+]
 
 AWAIT = "await() { until grep -qs $1 $2; do sleep 0.05; done; }\n"
 LINES = {

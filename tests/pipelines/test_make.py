@@ -19,7 +19,10 @@ from tests.gates import serve_gates
 from tests.programs.compilations import check_warnings_and_headers, summary
 from tests.programs.hosts import Shell
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux" or not shutil.which("make"), reason="needs GNU make and views")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux" or not shutil.which("make"), reason="needs GNU make and views"),
+]
 
 AWAY = "meshwit make --requires 'not home'"
 WHERE = "readlink /proc/self/ns/net\n"

@@ -13,6 +13,8 @@ from tests.file_view.system_stand_ins import write_files
 from tests.file_view.user_hosts import desk_of
 from tests.portability import require_programs
 
+pytestmark = pytest.mark.processes
+
 FILES = {
     "build.sh": "#!/bin/sh\nexec make -s -f inner\n",
     "inner": "all:\n\techo $(filter -j%,$(MAKEFLAGS))\n\tsh where\n",

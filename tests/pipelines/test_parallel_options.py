@@ -11,6 +11,8 @@ from meshwit.client.each.expansion.blocks import RecordBoundary, split_stream
 from tests.programs.conftest import alone, elsewhere, pair
 from tests.programs.test_like_parallel import assert_like_parallel
 
+pytestmark = pytest.mark.processes
+
 __all__ = ["alone", "elsewhere", "pair"]
 long = pytest.mark.long
 needs_parallel = pytest.mark.skipif(not shutil.which("parallel"), reason="needs GNU parallel")

@@ -33,6 +33,7 @@ def test_other_commands(command):
     assert parse_plain(command.encode()) is None
 
 
+@pytest.mark.processes
 @needs_linux("the run cache")
 @pytest.mark.skipif(not shutil.which("bash"), reason="needs bash")
 def test_every_builtin_and_keyword_of_bash_is_considered():

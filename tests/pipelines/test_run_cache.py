@@ -14,6 +14,8 @@ from meshwit.programs.run_cache.cached_runs import decode_run
 from tests.file_view.user_hosts import desk_of
 from tests.pipelines.cached_cases import NATIVE, PYTHON, CaseBatch
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 needs_tools = pytest.mark.skipif(not all(map(shutil.which, ("gcc", "make", "perl"))), reason="needs gcc, make and perl")
 AWAY = "--requires 'not home'"

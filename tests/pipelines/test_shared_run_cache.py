@@ -11,6 +11,8 @@ from tests.file_view.user_hosts import require_views
 from tests.mesh.devices import devices, open_mesh
 from tests.programs.hosts import Shell, adopt
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.mark.long
 @pytest.mark.main_path

@@ -5,6 +5,8 @@ import pytest
 
 from meshwit.testing import scripts_with
 
+pytestmark = pytest.mark.processes
+
 scripts = scripts_with()
 
 

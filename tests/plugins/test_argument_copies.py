@@ -81,6 +81,7 @@ def test_an_estimate_of_work_cannot_change_an_item():
     assert item == [1.0, 2.0]
 
 
+@pytest.mark.processes
 def test_streamed_items_are_writable(scripts):
     statements = "VectorCollection:v = [[1, 2], [3]]; Return(Spoilers.Scale(v), Spoilers.Scale(v));"
     assert run(scripts, statements) == [12.0, 12.0]
@@ -128,6 +129,7 @@ def test_a_value_that_holds_itself_is_refused():
         copy_value(values)
 
 
+@pytest.mark.processes
 @on_linux
 def test_a_worker_copies_only_the_pages_that_it_writes(scripts):
     step = "Array:all = Grid.ForEach(i in Int.Range(0, 5)) => Spoilers.Write(m, i);"

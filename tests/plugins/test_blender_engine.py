@@ -13,6 +13,8 @@ from meshwit.plugins.blender.engine import Engine, FrameTask
 from meshwit.plugins.renderer.tiles import Tile, assemble, tile_grid
 from tests.plugins.blender_scenes import call_in_blender, changed, real_blender
 
+pytestmark = pytest.mark.processes
+
 __all__ = ["real_blender"]
 SIZE = 32
 

@@ -21,7 +21,7 @@ from tests.plugins.blender_scenes import call_in_blender, changed, new_scene, re
 from tests.plugins.test_scene_archive import scene_with, write_image
 from tests.selection import skip_as_not_applicable
 
-pytestmark = pytest.mark.also_in("bpy")
+pytestmark = [pytest.mark.processes, pytest.mark.also_in("bpy")]
 
 __all__ = ["real_blender"]
 BUILT_IN = "ocio://studio-config-latest"

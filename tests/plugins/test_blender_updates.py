@@ -8,7 +8,10 @@ import pytest
 from meshwit.plugins.blender import installations as blenders
 from meshwit.plugins.programs.surveys import survey_program
 
-pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs scripts and links as commands")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform == "win32", reason="needs scripts and links as commands"),
+]
 
 LAUNCHER = """
 import json, sys

@@ -11,6 +11,8 @@ from meshwit.pycall.pickling.by_value import dumps_by_value
 from meshwit.pycall.pickling.call_pickles import pickled_reason
 from tests.selection import skip_as_not_applicable
 
+pytestmark = pytest.mark.processes
+
 
 def test_constant_slices_pickle_deterministically():
     source = "lambda text: (text[:3], (lambda: text[1::2])(), text in {'a', 'b'})"

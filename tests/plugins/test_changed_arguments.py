@@ -14,6 +14,8 @@ from changing_scripts import random_script
 from meshwit.testing import scripts_with
 from tests.mesh.devices import devices, open_mesh
 
+pytestmark = pytest.mark.processes
+
 SCRIPTS = 500
 PER_TEST = 50
 RUN_ALL = """

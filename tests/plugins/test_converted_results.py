@@ -35,6 +35,8 @@ from meshwit.plugins.controller import Declared
 from meshwit.plugins.matrices import Matrix, MatrixSparse, SparseMatrix
 from meshwit.testing import scripts_with
 
+pytestmark = pytest.mark.processes
+
 DAY, NOON = datetime.datetime(2024, 2, 29), datetime.datetime(2024, 2, 29, 12)
 
 

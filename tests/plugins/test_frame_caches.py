@@ -18,6 +18,8 @@ from meshwit.plugins.blender.stored_scenes import StoredScene, split_caches, sto
 from tests.plugins.blender_scenes import call_in_blender, changed, new_scene, real_blender
 from tests.selection import skip_as_not_applicable
 
+pytestmark = pytest.mark.processes
+
 __all__ = ["real_blender"]
 
 

@@ -50,6 +50,7 @@ def size(runner, image):
     return runner("Image.Width", image), runner("Image.Height", image)
 
 
+@pytest.mark.processes
 def test_pillow_and_numpy_load_lazily():
     program = "import sys, meshwit.plugins.image.controller; print({'PIL', 'numpy'} & set(sys.modules))"
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=60)

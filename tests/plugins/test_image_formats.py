@@ -84,10 +84,12 @@ def convert(runner, name):
     return wanted
 
 
+@pytest.mark.processes
 def test_tga_keeps_colours_and_alpha(runner):
     assert convert(runner, "a.tga").tolist() == pixels(runner, "a.tga").tolist()
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("name", "kind"), [("a.dpx", "a DPX image"), ("a.sgi", "an SGI")])
 def test_other_formats_are_named(runner, name, kind):
     convert(runner, name)

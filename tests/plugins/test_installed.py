@@ -9,6 +9,10 @@ from pathlib import Path
 from textwrap import dedent
 from typing import Any
 
+import pytest
+
+pytestmark = pytest.mark.processes
+
 ROOT = Path(__file__).parents[2]
 GOOD = """
 from meshwit.plugins import Controller, Int, activity

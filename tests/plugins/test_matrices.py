@@ -544,6 +544,7 @@ def test_work_estimates_and_benchmark_call() -> None:
     assert product(np.ones((4, 5)), np.ones((5, 6))) == 4 * 5 * 6
 
 
+@pytest.mark.processes
 def test_the_language_starts_without_numpy_or_scipy() -> None:
     code = (
         "import sys; from meshwit.plugins.matrices import Matrices; from meshwit.plugins.registry import Registry;"

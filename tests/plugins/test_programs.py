@@ -11,6 +11,8 @@ from meshwit.plugins.programs.open_program import OpenProgram, ProgramEndedError
 from meshwit.plugins.programs.surveys import survey_program
 from meshwit.system import SYSTEM
 
+pytestmark = pytest.mark.processes
+
 ECHO = """
 import json, os, sys, time
 print("a banner, not an answer")

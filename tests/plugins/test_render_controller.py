@@ -14,7 +14,7 @@ from meshwit.plugins.image.controller import Images
 from meshwit.plugins.video.controller import Videos
 from tests.plugins.blender_scenes import real_blender
 
-pytestmark = pytest.mark.also_in("bpy")
+pytestmark = [pytest.mark.processes, pytest.mark.also_in("bpy")]
 
 __all__ = ["real_blender"]
 WIDTH, HEIGHT = 32, 18

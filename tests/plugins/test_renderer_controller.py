@@ -123,6 +123,7 @@ def test_version(runner):
     assert runner("Renderer.Version").endswith(" scalar_rgb")
 
 
+@pytest.mark.processes
 def test_mitsuba_is_not_loaded_before_it_renders():
     program = (
         "import sys; from meshwit.plugins.renderer.controller import Renderer;"

@@ -48,6 +48,7 @@ def test_same_inputs_give_the_same_bits():
     np.testing.assert_array_equal(first, render())
 
 
+@pytest.mark.processes
 def test_another_process_gives_the_same_bits():
     program = (
         "import zlib; from meshwit.plugins.renderer.scene import render_frame;"

@@ -3,6 +3,10 @@
 import subprocess
 import sys
 
+import pytest
+
+pytestmark = pytest.mark.processes
+
 MITSUBA = """
 try:
     raise ImportError("libatomic.so.1: cannot open shared object file")

@@ -18,7 +18,7 @@ from meshwit.plugins.blender.scene_archive import find_referenced_files, pack_sc
 from meshwit.plugins.blender.stored_scenes import APART_BYTES, store_whole, unpack
 from tests.plugins.blender_scenes import add_lit_plane, call_in_blender, changed, new_scene, real_blender
 
-pytestmark = pytest.mark.also_in("bpy")
+pytestmark = [pytest.mark.processes, pytest.mark.also_in("bpy")]
 
 __all__ = ["real_blender"]
 COLOURS = {"red": (255, 0, 0), "green": (0, 255, 0), "blue": (0, 0, 255)}

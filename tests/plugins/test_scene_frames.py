@@ -20,6 +20,8 @@ from tests.plugins.test_scene_archive import COLOURS, write_image
 from tests.proof.table import frames, scenes
 from tests.selection import skip_as_not_applicable
 
+pytestmark = pytest.mark.processes
+
 __all__ = ["real_blender"]
 FRAME = 3
 

@@ -48,6 +48,7 @@ def test_name_that_cannot_be_stored_is_replaced_with_a_warning(tmp_path, capsys,
     assert file.name in "".join(capsys.readouterr())
 
 
+@pytest.mark.processes
 @needs_posix("symbolic links")
 def test_link_keeps_its_name_on_the_leader(tmp_path):
     (tmp_path / "4f2a").write_text("ACGT")

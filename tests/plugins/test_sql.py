@@ -268,6 +268,7 @@ def test_parts_hold_every_row_once(runner):
     assert [each.code for each in warnings] == ["files-remain"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("field", ["memory_bytes", "memory_max_bytes"])
 def test_large_sort_spills_to_disk(tmp_path, field):
     context = Context(BlobStore(tmp_path / "blobs"), [tmp_path], tmp_path)

@@ -13,6 +13,8 @@ from meshwit.plugins.video.controller import Videos
 from tests.plugins.activity_runner import ActivityRunner
 from tests.portability import find_program
 
+pytestmark = pytest.mark.processes
+
 SLOWING = [*range(30), *range(30, 120, 6), 119]
 """The start of each frame, in thirtieths of a second. Both videos last four seconds."""
 QUICKENING = [*range(0, 90, 6), *range(90, 120)]

@@ -69,6 +69,7 @@ def test_output_is_deterministic(runner, film, pictures):
     assert runner("Video.Compose", pictures, crf=40).size < film.size
 
 
+@pytest.mark.long
 def test_output_ignores_uninitialized_memory(tmp_path):
     """The encoder looks ahead over many frames, and its notes about them may depend on nothing else."""
     photo = load_image(PHOTO)

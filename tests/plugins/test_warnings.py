@@ -10,6 +10,8 @@ from meshwit import events
 from meshwit.reporting.incidents import JobIncidents
 from meshwit.reporting.warning_groups import WarningGroups
 
+pytestmark = pytest.mark.processes
+
 PACKAGE = Path(meshwit.__file__).parent
 JOIN = 'Table.Join([Map(k: 1, v: 1), Map(k: 2, v: 1)], [Map(k: 1, v: 2), Map(k: 1, v: 3)], "k"'
 

@@ -16,6 +16,8 @@ import pytest
 
 from meshwit.plugins.wheels import InstallError, build_wheel, controllers_in, verify_wheel
 
+pytestmark = pytest.mark.processes
+
 BACKEND = """
 import zipfile
 

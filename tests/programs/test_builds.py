@@ -16,6 +16,8 @@ from meshwit.programs.run_host import RunHost
 from tests.accounts import with_copies
 from tests.programs.compilations import ELSEWHERE, check_warnings_and_headers, summary
 
+pytestmark = pytest.mark.processes
+
 SOURCES = {
     "a.h": "#define TWICE(x) ((x) + (x))\n",
     "a.c": '#include <stdio.h>\n#include "a.h"\nint main(void) {   int unused; printf(__FILE__ "%d", TWICE(N)); }\n',

@@ -15,6 +15,8 @@ from tests.accounts import COPIES, with_copies, with_view_and_copies
 from tests.programs.hosts import Shell, separate_hosts
 from tests.workspace.disk_images import exfat_card
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 COMPARE = """
 import glob, multiprocessing, os, shutil, sys, time

@@ -23,6 +23,8 @@ from tests.netlab import load_filters, require_netlab
 from tests.programs import real_clusters
 from tests.programs.hosts import Shell
 
+pytestmark = pytest.mark.processes
+
 OTHER_PYTHON = os.environ.get("MESHWIT_TEST_OTHER_PYTHON")
 NEEDS = {
     "ssh": shutil.which("sshd"),

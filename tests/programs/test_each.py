@@ -18,6 +18,8 @@ from tests.mesh.devices import ROOT, wait_for
 from tests.netlab import command, require_netlab
 from tests.programs.hosts import Shell, own_devices, permanent_folder
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 
 

@@ -24,6 +24,8 @@ from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
 from meshwit.workspace.copies.folder_copy import COPIED_BYTES_MAX
 from meshwit.workspace.folder_listing import ENTRIES_MAX, Audience
 
+pytestmark = pytest.mark.processes
+
 long = pytest.mark.long
 START = """
 import os, shutil, sys, time

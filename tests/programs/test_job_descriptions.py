@@ -6,6 +6,8 @@ import pytest
 
 from tests.mesh.devices import wait_until_all_know
 
+pytestmark = pytest.mark.processes
+
 SECRET = "swordfish"
 COMMAND = f"echo {'-' * 60} {SECRET}"
 """The secret comes after the part that becomes the job's name, which is public."""

@@ -7,7 +7,7 @@ import pytest
 from tests.accounts import with_view_and_copies
 from tests.programs.hosts import Shell
 
-pytestmark = pytest.mark.skipif(not shutil.which("parallel"), reason="needs GNU parallel")
+pytestmark = [pytest.mark.processes, pytest.mark.skipif(not shutil.which("parallel"), reason="needs GNU parallel")]
 
 LINES = r"""
 each -k echo {} {.} {/} {//} {/.} {#} ::: 'a b.c' '' "it's" d/ .rc a.b/c a=b,c é a//b/ x. '$(touch x)' '*'

@@ -24,7 +24,10 @@ from meshwit.workspace.entries import EntryKind, PathEntry, StoredContent
 from meshwit.workspace.folder_listing import Audience
 from tests.programs.hosts import Shell
 
-pytestmark = pytest.mark.skipif(os.name != "posix" or not shutil.which("bash"), reason="needs bash")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(os.name != "posix" or not shutil.which("bash"), reason="needs bash"),
+]
 
 
 class Runs:

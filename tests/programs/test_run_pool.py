@@ -12,6 +12,8 @@ from meshwit.client.each.run_pool import RunPool
 from meshwit.files.blob_store import BlobStore
 from meshwit.programs.messages import Packed, RunReply, RunRequest, pack, unpack
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a POSIX shell")
 def test_a_cancelled_run_does_not_disturb_the_next_stream(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

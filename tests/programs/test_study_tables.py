@@ -58,6 +58,7 @@ def test_column_name_spelling_variants():
     assert template.unknown_names == ["ab"]
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(os.name != "posix" or not shutil.which("bash"), reason="needs bash and locales")
 def test_a_table_runs_in_an_ascii_locale(tmp_path):
     (work := tmp_path / "work").mkdir()

@@ -19,6 +19,8 @@ from tests.plugins.blender_scenes import call_in_blender, real_blender
 from tests.proof.table import frames, scenes
 from tests.selection import skip_as_not_applicable
 
+pytestmark = pytest.mark.processes
+
 __all__ = ["real_blender"]
 
 

@@ -15,6 +15,8 @@ from tests.released.members import Member, members
 from tests.released.releases import HOME, TODAY, releases
 from tests.released.stored_home import EXPERIENCE, KEPT_DAYS, NAMES, PORT, SCORES, files, restore_homes, without_paths
 
+pytestmark = pytest.mark.processes
+
 DAY_S = 24 * 3600
 
 

@@ -11,6 +11,8 @@ from tests.released.releases import JOBS, TODAY, Release, releases
 from tests.released.stored_home import restore_homes
 from tests.released.stored_jobs import NAME, ROWS, TEXTS, mount_root
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.mark.long
 @pytest.mark.parametrize("release", releases(), ids=lambda release: release.name)

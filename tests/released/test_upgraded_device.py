@@ -18,7 +18,7 @@ from tests.programs.hosts import Shell
 from tests.released.releases import TODAY, Release, environment, releases
 from tests.selection import skip_as_not_applicable
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.processes, pytest.mark.long]
 
 WITHOUT_JOURNALS: Final = ("2eb2695", "f2d1104", "016adeb")
 """These have neither a run cache nor named maps."""

@@ -37,6 +37,7 @@ def elsewhere(name: str, hash_seed: str) -> str:
     return done.stdout.strip()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [0, 1])
 def test_records_survive_30_percent_failure(seed):
     run = played("directory", 45, seed)
@@ -51,6 +52,7 @@ def test_capable_peers_are_found():
     assert all(each.holds(run.samples) is not False for each in SCENARIOS["directory-capable"].figures)
 
 
+@pytest.mark.processes
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_run_is_independent_of_hash_seed(name):

@@ -10,12 +10,14 @@ from simulations.scenarios import SCENARIOS
 SEEDS_EACH = 10
 
 
+@pytest.mark.long
 @pytest.mark.sample(6)
 @pytest.mark.parametrize(("scenario", "seed", "what"), KNOWN_SEEDS)
 def test_regression_seeds(scenario, seed, what):
     assert play(Task(scenario, seed, 6, 0.0)).faults == [], what
 
 
+@pytest.mark.long
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("first", range(0, 2000, SEEDS_EACH))
 def test_jobs_end_under_any_faults(first):
@@ -23,6 +25,7 @@ def test_jobs_end_under_any_faults(first):
     assert wrong == {}
 
 
+@pytest.mark.long
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("first", range(0, 100, SEEDS_EACH))
 def test_at_most_once_items_start_once(first):
@@ -71,6 +74,7 @@ def _faults(seed, scenario="takeover"):
         return [f"{type(reason).__name__}: {reason}"]
 
 
+@pytest.mark.processes
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", [2, 71])
 def test_run_is_independent_of_hash_seed(seed):

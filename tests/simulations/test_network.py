@@ -304,6 +304,7 @@ def test_seed_determines_run():
     assert len({chatter(seed) for seed in range(5)}) == 5
 
 
+@pytest.mark.processes
 def test_run_is_independent_of_hash_seed():
     command = [sys.executable, "-c", "from tests.simulations.test_network import chatter; print(chatter(3))"]
     digests = {

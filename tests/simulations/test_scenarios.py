@@ -69,6 +69,7 @@ def test_a_leader_finds_workers_outside_its_view():
     assert not played.faults and passed(WORKER_SEARCH, [played]), played
 
 
+@pytest.mark.processes
 def test_run_is_independent_of_hash_seed(monkeypatch):
     """A core that walks through a set of strings would give another run. Both are fresh: only the seed is the same."""
     digests = []

@@ -13,6 +13,8 @@ from meshwit.workspace.commits.journal import list_journals
 from meshwit.workspace.commits.undoable_files import UndoableFiles
 from tests.accounts import ROOT
 
+pytestmark = pytest.mark.processes
+
 BYTES = range(256)
 WRITE = """
 import sys

@@ -10,6 +10,8 @@ from meshwit.system.home import explain_new_identity, machine_folder
 from tests.mesh.devices import ROOT
 from tests.netlab import require_netlab
 
+pytestmark = pytest.mark.processes
+
 IDENTITY = """
 import pathlib, sys
 from meshwit.peer.control.runtime_file import home_folder

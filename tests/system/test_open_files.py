@@ -13,6 +13,8 @@ from meshwit.system import SYSTEM
 from meshwit.system.disks.windows_handles import spell_path
 from tests.selection import NOT_APPLICABLE
 
+pytestmark = pytest.mark.processes
+
 HOLDER = """
 import os, sys
 with open(sys.argv[1], "w"):

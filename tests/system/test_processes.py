@@ -19,6 +19,8 @@ from meshwit.system.windows import Windows
 from tests.portability import IS_WINE
 from tests.selection import NOT_APPLICABLE
 
+pytestmark = pytest.mark.processes
+
 needs_cpu_times = pytest.mark.skipif(IS_WINE, reason="Wine does not report the CPU time of other processes")
 TIMEOUT_S = 1.0
 SLOW_START = f"""

@@ -27,6 +27,8 @@ from meshwit.system.sandbox.policy import Exceeded, SandboxLimits, SandboxPolicy
 from meshwit.system.sandbox.tiers import apparmor_remedy, seatbelt_prefix
 from tests.sandboxes import sandbox_of
 
+pytestmark = pytest.mark.processes
+
 MIB = 1 << 20
 PROBES = {
     "files": {

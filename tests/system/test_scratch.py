@@ -14,6 +14,8 @@ from tests.mesh.devices import ROOT, wait_for
 from tests.netlab import command, require_netlab
 from tests.programs.hosts import PATH
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(

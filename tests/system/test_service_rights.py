@@ -12,6 +12,8 @@ from tests.accounts import ordinary_account
 from tests.portability import IS_WINDOWS, needs_linux
 from tests.selection import NOT_APPLICABLE
 
+pytestmark = pytest.mark.processes
+
 DESCRIBE = """
 import ctypes, json, os, sys, psutil
 from meshwit.system import SYSTEM

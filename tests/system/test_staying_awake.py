@@ -15,6 +15,8 @@ import meshwit
 from meshwit.peer.monitors.keep_awake import stay_awake_while
 from meshwit.system import SYSTEM
 
+pytestmark = pytest.mark.processes
+
 SERVICES = ("org.freedesktop.login1", "org.gnome.SessionManager", "org.freedesktop.PowerManagement")
 
 

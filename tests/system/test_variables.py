@@ -16,6 +16,8 @@ from tests.netlab import require_netlab
 from tests.portability import needs_linux
 from tests.programs.hosts import Shell, own_devices
 
+pytestmark = pytest.mark.processes
+
 MISSING_LOCALE = {b"LANG": b"tlh_QO.UTF-8"}
 
 

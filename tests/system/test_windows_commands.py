@@ -28,6 +28,8 @@ from meshwit.workspace.copies.snapshots import FolderSnapshot, is_current
 from tests.portability import IS_WINDOWS, needs_posix
 from tests.selection import NOT_APPLICABLE
 
+pytestmark = pytest.mark.processes
+
 only_windows = pytest.mark.skipif(not IS_WINDOWS, reason=NOT_APPLICABLE + "needs Windows")
 
 

@@ -13,7 +13,10 @@ from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.netlab import Netlab, require_netlab
 from tests.systems.guests import TERMUX, AndroidGuest, Guest
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the imitation of Android needs Linux")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux", reason="the imitation of Android needs Linux"),
+]
 
 FILES = """
 Job:Main()

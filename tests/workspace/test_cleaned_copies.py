@@ -12,7 +12,7 @@ from tests.mesh.devices import wait_for
 from tests.portability import needs_posix
 from tests.programs.hosts import Shell, own_devices
 
-pytestmark = needs_posix("`find` that deletes")
+pytestmark = [pytest.mark.processes, needs_posix("`find` that deletes")]
 DAY_S = 24 * 3600
 AGES = {"a.mov": 10, "notes.txt": 20, "raw/b.mov": 30, "recent.txt": 0}
 OLDEST_FIRST = ["raw/b.mov", "notes.txt", "a.mov"]

@@ -29,7 +29,10 @@ from tests.programs.hosts import Shell
 from tests.workspace.disk_images import exfat_card, mounted
 from tests.workspace.killed_commit import Change, kill_during, read_tree
 
-pytestmark = pytest.mark.skipif(not hasattr(os, "fork") or not shutil.which("bash"), reason="needs fork and bash")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(not hasattr(os, "fork") or not shutil.which("bash"), reason="needs fork and bash"),
+]
 long = pytest.mark.long
 
 

@@ -29,6 +29,8 @@ from tests.portability import IS_WINDOWS, needs_linux
 from tests.selection import NOT_APPLICABLE
 from tests.workspace.both_ends import PYTHON, BothEnds
 
+pytestmark = pytest.mark.processes
+
 only_windows = pytest.mark.skipif(not IS_WINDOWS, reason=NOT_APPLICABLE + "needs Windows")
 LARGE = b"1,2\n" * 300_000
 START = "import ctypes, glob, json, os, pathlib, subprocess, sys, time\n"

@@ -20,7 +20,10 @@ from tests.programs.hosts import separate_hosts
 from tests.released.releases import FOLDER, Release
 from tests.workspace import generated_jobs as jobs
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux" or not shutil.which("bash"), reason="needs GNU tools")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux" or not shutil.which("bash"), reason="needs GNU tools"),
+]
 long = pytest.mark.long
 
 

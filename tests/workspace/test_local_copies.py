@@ -12,7 +12,7 @@ from meshwit.workspace.copies.folder_copy import COPIED_BYTES_MAX
 from tests.workspace.test_copies_across_systems import READ, START, check, ends, without_guards  # noqa: F401
 
 # ruff: noqa: F811
-pytestmark = pytest.mark.usefixtures("without_guards")
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("without_guards")]
 
 
 @pytest.fixture

@@ -131,6 +131,7 @@ def test_a_path_that_is_as_long_as_the_system_allows_arrives(folder):
     assert read_tree(folder) == tree
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(SYSTEM.can_remove_open_files, reason=NOT_APPLICABLE + "needs Windows")
 def test_a_new_folder_waits_for_a_scanner(folder):
     def scan(_frame, event, function):
@@ -173,6 +174,7 @@ def prepare_unpacking(folder, *, deletes_archive):
     return lambda: (apply(folder, changes, seen), sync_all_groups()), before, tree if deletes_archive else before | tree
 
 
+@pytest.mark.processes
 @needs_fork
 @pytest.mark.parametrize("deletes_archive", [False, True])
 def test_a_killed_commit_leaves_the_whole_folder_or_nothing(folder, deletes_archive):
@@ -189,6 +191,7 @@ def test_a_killed_commit_leaves_the_whole_folder_or_nothing(folder, deletes_arch
     assert has_ended and outcomes[True] > 1 and outcomes[False] > 1
 
 
+@pytest.mark.processes
 @needs_fork
 @pytest.mark.parametrize("deletes_archive", [False, True])
 @pytest.mark.parametrize("cuts", [6, pytest.param(60, marks=pytest.mark.long)])
@@ -216,6 +219,7 @@ def test_a_power_cut_leaves_the_whole_folder_or_nothing(tmp_path, monkeypatch, c
     assert outcomes[True] and outcomes[False]
 
 
+@pytest.mark.processes
 @needs_fork
 def test_many_files_are_durable_when_their_job_ends(tmp_path, monkeypatch):
     """So many are synced by one call for their whole disk."""

@@ -14,6 +14,8 @@ from tests.accounts import with_view_and_copies
 from tests.file_view.user_hosts import desk_of
 from tests.workspace.disk_images import mounted
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture
 def desk(overrides):

@@ -18,6 +18,8 @@ from meshwit.workspace.folder_listing import Audience
 from tests.selection import NOT_APPLICABLE
 from tests.workspace.both_ends import PYTHON, BothEnds
 
+pytestmark = pytest.mark.processes
+
 needs_shell = pytest.mark.skipif(sys.platform != "linux" or not shutil.which("bash"), reason="needs GNU tools")
 SECRET = b"the private key"
 FILES = {

@@ -17,6 +17,8 @@ from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry, descri
 from tests.workspace.disk_images import DiskImage
 from tests.workspace.killed_commit import Change, kill_during, read_tree
 
+pytestmark = pytest.mark.processes
+
 CUTS = [6, pytest.param(100, marks=pytest.mark.long)]
 
 

@@ -13,6 +13,8 @@ from meshwit.workspace.commits.undoable_files import UndoableFiles
 from tests.programs.hosts import Shell
 from tests.workspace.killed_commit import read_tree
 
+pytestmark = pytest.mark.processes
+
 SCRIPT = """
 Job:Bill()
 {

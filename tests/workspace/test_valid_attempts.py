@@ -18,7 +18,10 @@ from tests.mesh.devices import wait_for
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, separate_hosts
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux" or not shutil.which("bash"), reason="needs GNU tools")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux" or not shutil.which("bash"), reason="needs GNU tools"),
+]
 long = pytest.mark.long
 only_copies = pytest.mark.parametrize("shell", ["alone, copies", "mesh, copies"], indirect=True)
 with_and_without_peers = pytest.mark.parametrize("shell", ["alone", "mesh"], indirect=True)

@@ -132,6 +132,7 @@ def test_default_and_configured_home(tmp_path, monkeypatch):
 # --- finding -----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.processes
 def test_lookup_waits_for_starting_peer(tmp_path, caplog):
     folder = tmp_path / "peers" / "1"
     with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as process:
@@ -149,6 +150,7 @@ def test_lookup_waits_for_starting_peer(tmp_path, caplog):
     assert list(runtime_file.list_running(tmp_path)) == [], "it has ended instead"
 
 
+@pytest.mark.processes
 def test_lookup_skips_stale_files(tmp_path):
     ended = subprocess.Popen([sys.executable, "-c", ""])
     ended.wait()
@@ -245,6 +247,7 @@ def test_close_does_not_hang_on_running_request(tmp_path):
     asyncio.run(main())
 
 
+@pytest.mark.processes
 def test_client_imports_are_light():
     code = "import sys, meshwit.client.connection.control_client; print(*sorted(sys.modules))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

@@ -60,6 +60,7 @@ def test_check_returns_error_lines_and_parameters(served):
     assert other == {"name": "Other", "parameters": []}
 
 
+@pytest.mark.processes
 def test_typed_job_runs_and_can_be_resubmitted(served, tmp_path):
     typed = {"n": "4", "more": "1:3,7", "end": "<b>12</b>"}
     job = {"text": SCRIPT, "parameters": typed, "folder": str(tmp_path)}
@@ -91,6 +92,7 @@ def test_invalid_input_is_explained(served, changes, reason):
     assert said.startswith("409: ") and reason in said
 
 
+@pytest.mark.processes
 def test_number_beside_images_is_separate_result(served):
     script = 'Job:Main() { Return([Image.Color(8, 8, "#FF0000")], 3.25); }'
     results = fetch(served, f"jobs/{fetch(served, 'start', {'text': script})}/results")["results"]

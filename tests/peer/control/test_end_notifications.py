@@ -18,6 +18,8 @@ from meshwit.peer.control.job_notifications import FILE_NAME, send_notification
 from meshwit.peer.control.views import JobView
 from tests.fake_jobs import FakeJobs, ServedJobs
 
+pytestmark = pytest.mark.processes
+
 JOB = "a1b2c3"
 
 

@@ -21,6 +21,8 @@ from meshwit.plugins.discovery import installed
 from tests.peer.control.test_access import request
 from tests.served_engine import ServedEngine
 
+pytestmark = pytest.mark.processes
+
 SCRIPT = """Job:Main()
 {
     Trace("before");

@@ -55,6 +55,7 @@ def wait_until_running(served: ServedEngine, count: int) -> None:
         time.sleep(0.01)
 
 
+@pytest.mark.processes
 def test_the_peer_leads_the_job(served):
     outcome = meshwit.run(DOUBLED, range(100))
     assert outcome.state == "completed"
@@ -91,6 +92,7 @@ def test_invalid_parameter_fails_before_running(served, args, params, said):
     assert running(served) == 0
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     "run",
     [asyncio.run, pytest.param(lambda coroutine: trio.run(lambda: coroutine), marks=needs_trio)],

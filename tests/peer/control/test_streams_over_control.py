@@ -24,6 +24,8 @@ from tests.mischief import Mischief
 from tests.patience import PATIENCE_S
 from tests.served_engine import ServedEngine
 
+pytestmark = pytest.mark.processes
+
 REGISTRY = Registry([*installed().controllers.values(), Mischief()])
 CODEC = REGISTRY.codec()
 

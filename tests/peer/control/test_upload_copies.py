@@ -4,6 +4,8 @@ import asyncio
 import os
 import time
 
+import pytest
+
 from meshwit.files.eviction import DAY_S, evict
 from meshwit.peer.cache.upload_store import list_uploads, locate_copies
 from meshwit.peer.control.browser.upload_copies import UploadCopies, list_written
@@ -13,6 +15,8 @@ from meshwit.peer.engine import JobEngine, PeerSettings
 from meshwit.peer.jobs.job_requests import JobRequests
 from meshwit.peer.mesh.roster import Roster
 from meshwit.plugins.discovery import installed
+
+pytestmark = pytest.mark.processes
 
 UPLOAD = "ab" * 16
 SCRIPT = 'Job:Main() { Files.WriteText("edited", "new"); Files.Move("moved", "done/moved"); }'

@@ -6,6 +6,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.processes
+
 WATCHED = """
 import sys
 from pathlib import Path

@@ -8,7 +8,7 @@ import pytest
 
 from tests.accounts import ROOT
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux forks")
+pytestmark = [pytest.mark.processes, pytest.mark.skipif(sys.platform != "linux", reason="only Linux forks")]
 
 CALLER = """
 import os, random, sys, time, meshwit, psutil

@@ -4,7 +4,11 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from meshwit.bench.cores import usable_cores
+
+pytestmark = pytest.mark.processes
 
 THREADS = """
 import threadpoolctl

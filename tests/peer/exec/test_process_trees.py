@@ -11,6 +11,8 @@ from meshwit.peer.exec import process_trees
 from meshwit.system import SYSTEM
 from tests.portability import needs_linux, needs_posix
 
+pytestmark = pytest.mark.processes
+
 PARENT = """
 import subprocess, sys
 with subprocess.Popen([sys.executable, "-c", "x = b'a' * 50_000_000; print('up', flush=True); input()"]) as child:

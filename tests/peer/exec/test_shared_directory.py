@@ -11,6 +11,8 @@ from meshwit.peer.exec.shared_directory import ProcessDirectory, sweep
 from tests.peer.exec.driver import Driver, run_async
 from tests.portability import needs_posix
 
+pytestmark = pytest.mark.processes
+
 
 def named(path, *, later_s):
     """The same directory, as it looks after a step of the clock: its process seems to have begun at another time."""

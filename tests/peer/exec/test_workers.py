@@ -20,6 +20,8 @@ from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.exec.pool_state import Recalling
 from tests.portability import needs_posix
 
+pytestmark = pytest.mark.processes
+
 posix = pytest.mark.skipif(sys.platform == "win32", reason="signals and process groups")
 linux = pytest.mark.skipif(sys.platform != "linux", reason="the kernel ends workers only on Linux")
 

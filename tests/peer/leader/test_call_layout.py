@@ -202,6 +202,7 @@ def test_split_calls_obey_the_options_of_their_step():
     assert prepared.settings.timeout_s == 7
 
 
+@pytest.mark.processes
 def test_split_sum_is_rounded_like_a_whole_one():
     text = "Job:Main() { Return(Grid.Sum(i in Int.Range(0, 2500)) => Lab.Noise(i)); }"
     script = compile_script(text, REGISTRY.offer)

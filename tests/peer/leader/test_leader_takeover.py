@@ -18,6 +18,7 @@ from tests.lang.machine import Machine, compiled
 from tests.lang.random_scripts import random_script
 
 
+@pytest.mark.long
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("first", range(0, 40, 10))
 def test_random_jobs_have_the_same_outcome_under_any_leaders(first):

@@ -1,5 +1,6 @@
 """Under random behaviour of peers a job ends with the right value for every item, and the leader's invariants hold."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from leader_harness import LeaderHarness, grid
@@ -12,6 +13,7 @@ NAMES = ("den", "attic", "barn")
 STRATEGIES = ("Adaptive", "Queued", "Balanced")
 
 
+@pytest.mark.long
 @settings(max_examples=60, deadline=None)
 @given(st.data(), st.sampled_from(STRATEGIES), st.booleans(), st.sampled_from((0, 2)))
 def test_all_items_complete_with_random_peers(data, strategy, estimated, peers_max):

@@ -173,6 +173,7 @@ def test_varying_file_name_is_tolerated():
     assert check(*runs) == ([], True)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("extension", "pixels_max"), [("mp4", 1 << 27), ("mkv", 1 << 20)])
 def test_video_tolerates_only_thread_count_changes(extension, pixels_max, tmp_path, monkeypatch):
     pytest.importorskip("av")

@@ -275,6 +275,7 @@ def hosts_of(found: Sequence[Any]) -> list[str]:
     return [host for host, _ in found[3]]
 
 
+@pytest.mark.processes
 def test_addresses_are_announced_per_interface(tmp_path):
     """Linux lets one socket join the group on 20 interfaces. The listener's two networks lie on both sides of that."""
     many = [plug(0, ANNEX), shared("usb0"), shared("docker0"), plug(0, VPN), *vlans(0, 19), plug(0, LAN)]
@@ -298,6 +299,7 @@ def test_addresses_are_announced_per_interface(tmp_path):
             assert hosts == [plug(0, segment).host]
 
 
+@pytest.mark.processes
 def test_hosts_discover_each_other(lab):
     first, second = Running(lab.host(0)), Running(lab.host(1))
     assert (first.until("up"), second.until("up")) == (["up", ""], ["up", ""])
@@ -311,6 +313,7 @@ def test_hosts_discover_each_other(lab):
     assert browsed[0][1][0][0] in {lab.host(0).address, lab.host(1).address}
 
 
+@pytest.mark.processes
 def test_hosts_lose_withdrawn_records_and_ignore_own(lab):
     first, second = Running(lab.host(0)), Running(lab.host(1))
     own = second.until("found")[2]
@@ -326,6 +329,7 @@ def test_hosts_lose_withdrawn_records_and_ignore_own(lab):
     assert other not in second.instances
 
 
+@pytest.mark.processes
 def test_hosts_find_all_peers_of_one_device(lab):
     several = [Running(lab.host(0), str(number) * 20) for number in range(3)]
     watcher = Running(lab.host(1))
@@ -338,6 +342,7 @@ def test_hosts_find_all_peers_of_one_device(lab):
             device.until("found")
 
 
+@pytest.mark.processes
 def test_hosts_use_late_interface(lab):
     lab.cut(0)
     late, waiting = Running(lab.host(0)), Running(lab.host(1))
@@ -348,6 +353,7 @@ def test_hosts_use_late_interface(lab):
     assert lab.host(1).address in hosts_of(late.until("found"))
 
 
+@pytest.mark.processes
 def test_hosts_see_only_new_address_of_moved_peer(lab):
     watcher, moving = Running(lab.host(0)), Running(lab.host(1))
     moving.until("up")
@@ -359,6 +365,7 @@ def test_hosts_see_only_new_address_of_moved_peer(lab):
     assert found[2] == name
 
 
+@pytest.mark.processes
 def test_hosts_tolerate_packet_loss(lab):
     for index in (0, 1):
         lab.loss(index, 20)
@@ -381,6 +388,7 @@ print(datagram.hex(), flush=True)
 """
 
 
+@pytest.mark.processes
 def test_hosts_keep_record_for_19_minutes(lab):
     """So long a peer that was killed stays listed; the default of mDNS is 75 minutes."""
     arguments = [sys.executable, "-c", LISTENER, lab.host(1).address, str(PATIENCE_S)]
@@ -393,6 +401,7 @@ def test_hosts_keep_record_for_19_minutes(lab):
     assert max(each.ttl for each in records) == 1125
 
 
+@pytest.mark.processes
 def test_hosts_scope_link_local_addresses(lab):
     """One peer is on the network, the other at the end of a direct cable; both have link-local addresses only."""
     here, near, direct = lab
@@ -429,6 +438,7 @@ input()
 """
 
 
+@pytest.mark.processes
 def test_exclusive_port_conflict_is_reported(lab):
     pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     holder = lab.host(0).popen([sys.executable, "-c", HOLDER], **pipes)

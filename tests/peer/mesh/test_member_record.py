@@ -8,6 +8,8 @@ from meshwit.peer.mesh.peer_records import MemberProfile, decode, encode
 from meshwit.peer.startup import member_profile
 from meshwit.version import __version__
 
+pytestmark = pytest.mark.processes
+
 
 def of_this_device(**options) -> MemberProfile:
     return member_profile(UpOptions(**options), "den", "abc", b"chain")

@@ -163,6 +163,7 @@ def loopback(monkeypatch):
     monkeypatch.setenv("MESHWIT_MULTICAST", "off")
 
 
+@pytest.mark.processes
 @pytest.mark.usefixtures("loopback")
 def test_a_device_without_a_peer_is_examined(tmp_path):
     """The real checks, on whatever device this runs: the findings vary, a good end does not."""
@@ -171,6 +172,7 @@ def test_a_device_without_a_peer_is_examined(tmp_path):
     assert not any(each.what.startswith("configuration") for each in findings if each.state != "ok")
 
 
+@pytest.mark.processes
 @pytest.mark.usefixtures("loopback")
 def test_checks_running_peer_and_default_port(tmp_path):
     async def main() -> None:
@@ -188,6 +190,7 @@ def test_checks_running_peer_and_default_port(tmp_path):
     asyncio.run(asyncio.wait_for(main(), 20))
 
 
+@pytest.mark.processes
 @pytest.mark.usefixtures("loopback")
 @pytest.mark.skipif(os.name != "posix", reason="modes of files are POSIX's")
 def test_detects_readable_key_and_future_time(tmp_path):
@@ -224,6 +227,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.processes
 def test_firewall_differs_from_client_isolation(tmp_path):
     """First multicast is blocked here; then a device is seen that accepts no connections."""
     require_netlab()
@@ -245,6 +249,7 @@ def test_firewall_differs_from_client_isolation(tmp_path):
         assert any("is seen, but does not answer" in each for each in examine(lab))
 
 
+@pytest.mark.processes
 @pytest.mark.usefixtures("loopback")
 def test_a_taken_default_port_is_noticed(tmp_path):
     with socket.socket() as other:

@@ -21,6 +21,8 @@ from meshwit.peer.monitors import device_watch
 from tests.peer.mesh import small_peers
 from tests.peer.mesh.small_peers import founded, isolate_peers, run_in_lab
 
+pytestmark = pytest.mark.processes
+
 MEASURABLE = "GustavsonMultiply"
 
 

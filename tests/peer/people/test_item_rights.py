@@ -8,6 +8,8 @@ from meshwit.peer.people.device_health import DrainRequest
 from meshwit.peer.protocol.items import ItemChange, ItemQuery, OutputQuery
 from tests.peer.people.studio import SLEEPS, studio, submit
 
+pytestmark = pytest.mark.processes
+
 SKIPPING = SLEEPS.replace("count))", 'count), ProcessingOptions(OnError: "Skip"))')
 
 

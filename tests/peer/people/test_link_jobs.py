@@ -18,6 +18,8 @@ from tests.peer.mesh.small_peers import founded
 from tests.peer.people.links import client_of, outcome_of, post, share, start
 from tests.peer.people.studio import OPTIONS, roles_at, second_device, studio, submit, view_when
 
+pytestmark = pytest.mark.processes
+
 ENDLESS = 'ObjectCollection:r = Grid.ForEach(i in Int.Range(0, 9000)) => Python.Call("time:sleep", [0.1]);'
 
 

@@ -8,6 +8,8 @@ from meshwit.peer.jobs.installation.messages import PackageQuery
 from meshwit.peer.jobs.installation.package_surveys import PackageSurveys
 from tests.peer.people.studio import second_device, studio, submit
 
+pytestmark = pytest.mark.processes
+
 
 def test_attack_holding_and_listing_the_jobs_of_other_people(in_lab):
     async def test(lab):

@@ -18,6 +18,8 @@ from meshwit.peer.replication.durability import Safety
 from meshwit.plugins.discovery import installed
 from tests.peer.people.studio import OPTIONS, SLEEPS, second_device, studio, submit, submit_with, view_when
 
+pytestmark = pytest.mark.processes
+
 CLOCKS = """
 Job:Sleeps(Int:count, Double:seconds)
 {

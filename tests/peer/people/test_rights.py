@@ -15,6 +15,8 @@ from meshwit.peer.protocol.replication import LeaderNotice, Term
 from meshwit.peer.trust.certificates import issue
 from tests.peer.people.studio import OPTIONS, SLEEPS, roles_at, second_device, studio, submit, submit_with, view_when
 
+pytestmark = pytest.mark.processes
+
 
 def test_only_admins_invite_change_and_remove(in_lab):
     async def test(lab):

@@ -7,6 +7,7 @@ import re
 from http.client import HTTPConnection
 from pathlib import Path
 
+import pytest
 from starlette.routing import WebSocketRoute
 
 from meshwit.peer.control.json_routes import get_route
@@ -15,6 +16,8 @@ from tests.patience import PATIENCE_S
 from tests.peer.mesh.small_peers import founded
 from tests.peer.people.links import client_of, outcome_of, share, start
 from tests.peer.people.studio import OPTIONS
+
+pytestmark = pytest.mark.processes
 
 MANUAL = Path(__file__).parents[3] / "docs/reference/links.md"
 LEVELS = {"view": "look", "submit": "steer", "all": "all"}

@@ -9,6 +9,8 @@ from meshwit.peer.control.peer_options import UpError
 from meshwit.peer.trust.profile_store import Home
 from tests.peer.people.studio import OPTIONS, roles_at, second_device, studio
 
+pytestmark = pytest.mark.processes
+
 
 def count_admissions(device) -> int:
     return len(list(device.peer.parts.bulletin.replica.records("admission")))

@@ -15,6 +15,8 @@ from meshwit.plugins import Context, Controller, Double, Int, String, activity
 from meshwit.plugins.registry import Registry
 from meshwit.plugins.variables import Variables
 
+pytestmark = pytest.mark.processes
+
 
 class Timed(Controller):
     """Activities with benchmarks."""

@@ -10,6 +10,8 @@ from meshwit.peer.rates.isolated_benchmark import measure_in_subprocess
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import controller_versions
 
+pytestmark = pytest.mark.processes
+
 MEASURABLE = "GustavsonMultiply"
 
 

@@ -5,6 +5,8 @@ from collections.abc import Coroutine
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from meshwit import events
 from meshwit.outcome import JobState
 from meshwit.peer.engine import JobEngine
@@ -12,6 +14,8 @@ from meshwit.peer.jobs.remote import server
 from meshwit.peer.protocol.remote_jobs import EVENTS_MAX, JobEvents, JobOutcome, WatchJob
 from tests.patience import PATIENCE_S
 from tests.peer.worker.small_engines import WatchedJob, small_mesh, until
+
+pytestmark = pytest.mark.processes
 
 TALKS = """
 Job:Main(String:folder, String:gate, Int:count, String:text)

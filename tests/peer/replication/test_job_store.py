@@ -433,6 +433,7 @@ def damaged_copy(source: Path, target: Path, seed: int) -> None:
     path.write_bytes(data)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("which", [0, 1], ids=["the file", "the file and its -wal"])
 def test_any_corruption_leaves_log_prefixes(written, tmp_path, which):
     for seed in range(40):

@@ -5,6 +5,8 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from meshwit.codec import Codec
 from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import AppendRecords, LogPositions
@@ -108,6 +110,7 @@ async def ship_all(leader: Leader) -> None:
         leader.sender.acknowledged(PEER, leader.standby.say())
 
 
+@pytest.mark.long
 def test_bytes_in_flight_are_bounded(tmp_path):
     async def scene(leader: Leader) -> None:
         leader.write(3 * FITTING)

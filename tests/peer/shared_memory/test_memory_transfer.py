@@ -186,6 +186,7 @@ def test_lent_segments_are_not_reused_after_disconnect(tmp_path: Path):
     play(tmp_path, story)
 
 
+@pytest.mark.processes
 @needs_posix("way to remove a mapped file")
 def test_killed_peer_leaks_nothing(tmp_path: Path):
     async def story(pair: Pair) -> None:
@@ -235,6 +236,7 @@ def _seen(name: str, *before: str) -> bool:
     return reported.stdout.strip() == "True"
 
 
+@pytest.mark.processes
 def test_folder_is_visible_only_in_same_mount_namespace():
     own = shared_folder.OwnFolder()
     try:

@@ -264,6 +264,7 @@ def test_closing_says_goodbye_to_all(tmp_path):
     run(main)
 
 
+@pytest.mark.processes
 def test_killed_process_is_detected_immediately(tmp_path):
     """SIGKILL closes its sockets: the link ends as `closed`, and the redial is refused."""
 
@@ -292,6 +293,7 @@ def test_killed_process_is_detected_immediately(tmp_path):
     run(main)
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(not hasattr(signal, "SIGSTOP"), reason="needs SIGSTOP")
 def test_stalled_peer_is_disconnected(tmp_path):
     async def main():

@@ -40,6 +40,7 @@ def settled(*both: TestPeer) -> bool:
 EXPECTED = [b"%d" % number for number in range(MESSAGES)]
 
 
+@pytest.mark.long
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("lower_first", [True, False])
 def test_hundreds_of_simultaneous_dials(tmp_path, lower_first):

@@ -56,6 +56,7 @@ def test_attack_path_traversal_in_profile_name(home, name):
     assert not home.folder.exists()
 
 
+@pytest.mark.processes
 def test_profile_lock_lasts_until_process_exit(home):
     with home.profile("lab") as held:
         code = (

@@ -24,7 +24,7 @@ from tests.patience import PATIENCE_S
 from tests.peer.worker.small_engines import Stage, Stranger, WatchedJob, small_mesh, until
 from tests.portability import IS_WINDOWS
 
-pytestmark = pytest.mark.usefixtures("no_leaks")
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("no_leaks")]
 
 NOTES = """
 Job:Main(String:path, Int:count, Double:seconds)

@@ -14,6 +14,8 @@ from meshwit.peer.protocol.chunking import Envelope
 from meshwit.peer.protocol.tasks import TaskResults, span
 from meshwit.peer.transport.shared_memory.memory_transfer import VARIABLE
 
+pytestmark = pytest.mark.processes
+
 ARRAYS = [np.random.default_rng(n).standard_normal(1 << 17) for n in range(24)]
 
 

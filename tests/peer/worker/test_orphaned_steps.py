@@ -22,6 +22,8 @@ from meshwit.peer.protocol.tasks import (
 )
 from tests.peer.worker.small_engines import SmallMesh, Stranger, small_mesh, until
 
+pytestmark = pytest.mark.processes
+
 NUMBERS = 200_000
 """Elements of a vector that crosses in shared memory."""
 

@@ -6,7 +6,7 @@ import pytest
 from meshwit.peer.protocol.tasks import AssignBatch, OpenStep, Span, StepRefused, TaskResults
 from tests.peer.worker.small_engines import Stage, Stranger, WatchedJob, until
 
-pytestmark = pytest.mark.usefixtures("no_leaks")
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("no_leaks")]
 
 CAPTURES = """
 Job:Main(Vector:v, Int:count, String:folder, String:gate)
