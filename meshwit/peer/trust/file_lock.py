@@ -1,17 +1,24 @@
 """A lock between processes that the system releases when its holder dies.
 
-The package `filelock` does not fit. On Windows it locks another byte than `SYSTEM.try_lock`, so it would not exclude
-a running peer of an earlier release.
+It locks a descriptor of its own, because `filelock.FileLock` releases its locks in an exit handler, while the threads
+of a peer may still be writing.
 """
 
 import errno
 import os
+import sys
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from meshwit.lazy import lazy_module
 from meshwit.peer.trust.errors import TrustError
 from meshwit.system import SYSTEM
 from meshwit.system.disks.descriptors import open_descriptor
+
+if TYPE_CHECKING:
+    import filelock
+else:
+    filelock = lazy_module("filelock")
 
 LOCK_FILE: Final = "lock"
 """In the folder of a profile."""
@@ -33,7 +40,11 @@ class FileLock:
             hint = "set MESHWIT_HOME to another folder" if protected else "does it belong to another user?"
             raise TrustError(f"{path} cannot be opened ({error.strerror})", hint) from error
         try:
-            if SYSTEM.try_lock(handle):
+            is_locked = filelock.lock_descriptor(handle, blocking=False)
+            if is_locked and sys.platform == "win32":
+                # A peer that has run since before an upgrade holds another byte, and must not share its profile.
+                is_locked = SYSTEM.try_lock(handle)
+            if is_locked:
                 return cls(handle)
         except OSError as error:
             os.close(handle)
