@@ -13,7 +13,7 @@ from meshwit.cli.hosting.up_table import (
     format_pending_devices,
     view_lines,
 )
-from meshwit.cli.output.columns import format_table, text_width, truncate
+from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.peer_formatting import (
     format_gpus,
     format_last_seen,
@@ -200,9 +200,7 @@ def test_columns_fit_wide_characters():
     lines = format_table(("name", "x"), [("日本", "1"), ("e\u0301a", "2")], right=("x",))
 
     assert lines == ["name  x", "日本  1", "e\u0301a    2"]
-    assert truncate("日本語", 5) == "日本…"
-    assert truncate("abc", 0) == ""
-    assert text_width("日本") == 4
+    assert format_table(("name",), [("日本語",), ("[b]x",)], width=5) == ["name", "日本…", "[b]x"]
 
 
 def test_empty_columns_are_omitted():

@@ -1,32 +1,19 @@
 """Lay out rows of strings in columns that fit the terminal."""
 
-import unicodedata
+import sys
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from meshwit.lazy import lazy_module
+
+if TYPE_CHECKING:
+    from rich import cells, console, table, text
+else:
+    cells, console, table, text = (lazy_module(f"rich.{name}") for name in ("cells", "console", "table", "text"))
 
 GAP = "  "
 LAST_CELLS_MIN = 20
 """The last column is cut down to this many cells before another column is dropped."""
-
-
-def text_width(text: str) -> int:
-    """Number of terminal cells that the text takes."""
-    if text.isascii():
-        return len(text)
-    return sum(
-        0 if unicodedata.combining(one) else 2 if unicodedata.east_asian_width(one) in "WF" else 1 for one in text
-    )
-
-
-def truncate(text: str, width: int) -> str:
-    """Truncate to `width` cells, with `…`."""
-    if text_width(text) <= width:
-        return text
-    beginning = ""
-    for one in text:
-        if text_width(beginning + one) > width - 1:
-            break
-        beginning += one
-    return f"{beginning}…" if width > 0 else ""
 
 
 def format_fields(fields: Sequence[tuple[str, str]]) -> list[str]:
@@ -54,25 +41,28 @@ def format_table(
     """
     lines = [list(headers), *(list(row) for row in rows)]
     shown = [at for at in range(len(headers)) if any(row[at] for row in rows) or not rows]
-    widths = [max(text_width(line[at]) for line in lines) for at in range(len(headers))]
+    widths = [max(cells.cell_len(line[at]) for line in lines) for at in range(len(headers))]
     for name in droppable:
         if width is None or _needed_width(shown, widths, len(headers) - 1) <= width:
             break
         shown = [at for at in shown if headers[at] != name]
-    return [_format_line(line, shown, widths, {headers.index(name) for name in right}, width) for line in lines]
+    grid = table.Table.grid(padding=(0, len(GAP)))
+    for at in shown:
+        grid.add_column(justify="right" if headers[at] in right else "left", width=widths[at], no_wrap=True)
+    for line in lines:
+        grid.add_row(*(text.Text(line[at]) for at in shown))  # a plain string would be read as markup
+    # Lines are cut at their end afterwards. Given the width, rich would shorten all columns, including identifiers.
+    rendered = console.Console(width=sys.maxsize, height=1, legacy_windows=False).render_lines(grid, pad=False)
+    return [_truncate("".join(segment.text for segment in line).rstrip(), width) for line in rendered]
 
 
 def _needed_width(shown: Sequence[int], widths: Sequence[int], last: int) -> int:
-    cells = (min(widths[at], LAST_CELLS_MIN) if at == last else widths[at] for at in shown)
-    return sum(cells) + len(GAP) * (len(shown) - 1)
+    needed = (min(widths[at], LAST_CELLS_MIN) if at == last else widths[at] for at in shown)
+    return sum(needed) + len(GAP) * (len(shown) - 1)
 
 
-def _format_line(
-    texts: Sequence[str], shown: Sequence[int], widths: Sequence[int], right: set[int], width: int | None
-) -> str:
-    cells = []
-    for at in shown:
-        room = " " * (widths[at] - text_width(texts[at]))
-        cells.append(room + texts[at] if at in right else texts[at] + room)
-    line = GAP.join(cells).rstrip()
-    return line if width is None else truncate(line, width)
+def _truncate(line: str, width: int | None) -> str:
+    shortened = text.Text(line)
+    if width is not None:
+        shortened.truncate(width, overflow="ellipsis")
+    return shortened.plain
