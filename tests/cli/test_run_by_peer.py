@@ -136,7 +136,7 @@ def test_peer_checked_script_needs_no_local_controllers(jobs, tmp_path, cli, scr
     assert "this is never used" in done.stderr
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert "meshwit.client.connection.web_socket" in imported
-    assert not imported & {"meshwit.plugins", "meshwit.lang.check.checker", "websockets", "http.client"}
+    assert not imported & {"meshwit.plugins", "meshwit.lang.check.checker"}
 
 
 def test_complex_values_are_decoded(jobs, options, tmp_path, capsys):

@@ -1,21 +1,23 @@
 """Notify the local peer of a job's activities, without waiting for a response.
 
 `meshwit run` does this in the background. It costs one folder scan without a peer, or else a thread for up to 0.2 s.
-Errors are ignored. The request is built directly, because importing the client would take longer than everything
-else.
+Errors are ignored.
 """
 
 import contextlib
 import json
-import socket
 import threading
 import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from meshwit.lazy import lazy_module
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.runtime_file import RuntimeFile
+from meshwit.version import PROTOCOL
+
+_http_client = lazy_module("http.client")
 
 LIMIT_S: Final = 0.2
 ACTIVITIES_MAX: Final = 64
@@ -34,8 +36,8 @@ class Notice:
         self._thread: threading.Thread | None = None
         runtime = first_running(home, patient=False) if activities else None
         if runtime is not None:
-            request = _request(runtime, list(activities)[:ACTIVITIES_MAX])
-            self._thread = threading.Thread(target=_send, args=(runtime.port, request, self._until), daemon=True)
+            arguments = (runtime, list(activities)[:ACTIVITIES_MAX])
+            self._thread = threading.Thread(target=_send, args=arguments, daemon=True)
             self._thread.start()
 
     @property
@@ -58,26 +60,15 @@ def first_running(home: Path | None = None, *, patient: bool = True) -> RuntimeF
         return None
 
 
-def _request(runtime: RuntimeFile, activities: list[str]) -> bytes:
-    body = json.dumps({"activities": activities}).encode()
-    lines = (
-        "POST /v1/need HTTP/1.1",
-        f"Host: 127.0.0.1:{runtime.port}",
-        f"Authorization: Bearer {runtime.token}",
-        "Content-Type: application/json",
-        f"Content-Length: {len(body)}",
-        "Connection: close",
-        "",
-        "",
-    )
-    return "\r\n".join(lines).encode("latin-1", "replace") + body
-
-
-def _send(port: int, request: bytes, until: float) -> None:
-    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=LIMIT_S) as connection:
-        connection.sendall(request)
-        # If the connection closed earlier, the peer would drop the request unread.
-        while (left := until - time.monotonic()) > 0:
-            connection.settimeout(left)
-            if not connection.recv(4096):
-                return
+def _send(runtime: RuntimeFile, activities: list[str]) -> None:
+    headers = {
+        "Authorization": f"Bearer {runtime.token}",
+        "Content-Type": "application/json",
+        runtime_file.PROTOCOL_HEADER: str(PROTOCOL),
+    }
+    with (
+        contextlib.suppress(OSError, ValueError, _http_client.HTTPException),
+        contextlib.closing(_http_client.HTTPConnection("127.0.0.1", runtime.port, timeout=LIMIT_S)) as connection,
+    ):
+        connection.request("POST", "/v1/need", json.dumps({"activities": activities}).encode(), headers)
+        connection.getresponse().close()  # if the connection closed earlier, the peer would drop the request unread

@@ -259,4 +259,4 @@ def test_a_peer_stops_cleanly_while_clients_are_leaving(tmp_path, monkeypatch):
         connections = [job_client.open_connection(served.client) for _ in range(4)]
         for connection in connections:
             job_client.send_request(connection, OpenStream(activity="Mischief.Double"))
-            connection._send(8, (1000).to_bytes(2))  # a goodbye without a wait for the answer
+            connection._connection.socket.sendall(b"\x88\x82\0\0\0\0\x03\xe8")  # a goodbye, without awaiting the answer

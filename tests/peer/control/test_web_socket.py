@@ -1,5 +1,7 @@
-"""The WebSocket of commands, against the server of another implementation."""
+"""The WebSocket of commands, against a plain server."""
 
+import logging
+import socket
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -77,3 +79,49 @@ def test_endless_message_is_refused(monkeypatch):
         pytest.raises(ClosedError, match="too long"),
     ):
         connection.recv(PATIENCE_S)
+
+
+def test_token_reaches_no_proxy_and_no_log(monkeypatch, caplog):
+    caplog.set_level(logging.DEBUG)
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        for name in ("ws_proxy", "http_proxy", "https_proxy", "all_proxy"):
+            monkeypatch.setenv(name, f"http://127.0.0.1:{refusing.getsockname()[1]}")
+        for name in ("no_proxy", "NO_PROXY"):
+            monkeypatch.delenv(name, raising=False)
+        quiet = logging.Logger("server", logging.CRITICAL)
+        with served(echo, logger=quiet) as port, closing(WebSocket(port, "/", "secret")) as connection:
+            connection.send(b"direct")
+            assert connection.recv(PATIENCE_S) == b"direct"
+    assert "secret" not in caplog.text
+
+
+def test_peer_that_ignores_pings_is_silent(monkeypatch):
+    monkeypatch.setattr(web_socket, "PING_S", 0.01)
+    monkeypatch.setattr(web_socket, "SILENCE_S", 0.01)
+    is_over = threading.Event()
+
+    def hang(connection: ServerConnection) -> None:
+        with connection.protocol_mutex:  # its reading thread needs this to answer
+            is_over.wait(PATIENCE_S)
+
+    with served(hang) as port, closing(WebSocket(port, "/", "token")) as connection:
+        with pytest.raises(ClosedError) as closed:
+            connection.recv(PATIENCE_S)
+        is_over.set()
+    assert closed.value.silent
+
+
+def test_send_gives_up_on_a_peer_that_stops_reading(monkeypatch):
+    monkeypatch.setattr(web_socket, "SILENCE_S", 0.05)
+    is_over = threading.Event()
+
+    def hang(connection: ServerConnection) -> None:
+        with connection.protocol_mutex:
+            is_over.wait(PATIENCE_S)
+
+    with served(hang) as port, closing(WebSocket(port, "/", "token")) as connection:
+        with pytest.raises(ClosedError) as closed:
+            connection.send(bytes(64 << 20))  # more than the system buffers
+        is_over.set()
+    assert closed.value.silent
