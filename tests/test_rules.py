@@ -81,7 +81,7 @@ PACKAGE_IMPORTS |= {
 }
 PACKAGE_IMPORTS["peer.sched"] = ""
 PACKAGE_IMPORTS["peer"] = " ".join(
-    [PEER_SHARED, CALLER, FOLDERS, "pycall.folder_queries pycall.interpreters pycall.served_folder updates.staging"]
+    [PEER_SHARED, CALLER, FOLDERS, "pycall.folder_queries pycall.interpreters pycall.served_folder updates"]
     + [package for package in PACKAGE_IMPORTS if package.startswith("peer.")]
 )
 

@@ -268,8 +268,8 @@ export function devicesView(redraw, shared) {
   return { stop, draw: renderPage };
 }
 
-/** True if the device is paused. Matches the note that `meshwit rest` sets, in current and older releases. */
-const isResting = (peer) => /(reserved for|left to) its owner/.test(peer.note);
+/** True if the device is paused. Matches the note that `meshwit rest` sets. */
+const isResting = (peer) => peer.note.includes('reserved for its owner');
 
 const stateOf = (peer) => (peer.state === 'alive' ? activity(peer) : (STATE_NAMES[peer.state] ?? 'Offline'));
 

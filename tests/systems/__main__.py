@@ -55,7 +55,7 @@ def build(system: str, *, full: bool) -> int:
 
 def run_scenarios(system: str, *, full: bool) -> int:
     """Run the mixed mesh up to the first failure, after which each test could wait for long. Returns the exit code."""
-    across = (*ACROSS_SYSTEMS, *["everyday_use.py"] * full) if system == "windows" else ()
+    across = (*ACROSS_SYSTEMS, *["everyday_use.py", "updating.py"] * full) if system == "windows" else ()
     files = [HERE / name for name in ("scenarios.py", *across)]
     command = [sys.executable, "-m", "pytest", "-vx", *DURATIONS, *files, "-m", "" if full else "not long"]
     return subprocess.call(command, env=os.environ | {"MESHWIT_TEST_GUEST": system}, cwd=ROOT)

@@ -31,7 +31,7 @@ class KindDelivery(Protocol):
 
 
 def find_delivery(kind: str) -> KindDelivery:
-    """Raises CommandError for a kind of a later release."""
+    """Raises CommandError for a stored job of an unknown kind."""
     if kind not in _MODULES:
         raise CommandError("the job comes from a newer meshwit", "update this one: meshwit update")
     module: KindDelivery = lazy_module(_MODULES[kind])

@@ -86,7 +86,7 @@ def test_runtime_file_is_private_and_removed_on_exit(tmp_path):
         if sys.platform != "win32":
             assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
-    assert content.keys() - {"root"} == {"port", "token", "pid", "cache"}
+    assert content.keys() - {"root"} == {"port", "token", "pid", "cache", "protocol"}
     assert content["pid"] == os.getpid()
     assert list(served.folder.iterdir()) == []
 

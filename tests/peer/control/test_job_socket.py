@@ -449,6 +449,8 @@ def closed_with(connection) -> int:
         ({"origin": "null"}, 403),
         ({"headers": {"Authorization": "Bearer {token}", "Sec-Fetch-Site": "cross-site"}}, 403),
         ({"host": "evil.example"}, 403),
+        ({"headers": {"Authorization": "Bearer {token}"}}, 409),
+        ({"headers": {"Authorization": "Bearer {token}", "Meshwit-Protocol": str(PROTOCOL + 1)}}, 409),
         ({"path": "/v1/mesh"}, 404),
         ({"path": "/v1/nothing"}, 404),
     ],
@@ -620,12 +622,3 @@ def test_unknown_event_is_skipped():
 
     assert isinstance(message, job_messages.Happened)
     assert job_messages.event_of(message) is None
-
-
-@pytest.mark.parametrize("named", [{}, {"Meshwit-Protocol": str(PROTOCOL + 1)}], ids=["none", "another"])
-def test_client_without_this_protocol_is_refused(served, named):
-    headers = {"Authorization": f"Bearer {served.client.runtime.token}", **named}
-    with pytest.raises(InvalidStatus) as refused, opened(served, headers=headers):
-        pass
-    assert refused.value.response.status_code == 409
-    assert f"protocol {PROTOCOL}" in refused.value.response.body.decode()

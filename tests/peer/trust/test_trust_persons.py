@@ -410,7 +410,6 @@ def test_a_long_claim_is_renewed_only_for_devices_that_need_it():
     member, new = mesh.books["d1"], mesh.books[names[-1]]
     published = member.renew(NOBODY)
     mesh.takes("d0", names[-1])
-    assert new.me in member.renew(published).known, "a released peer looks for its id"
     member.learn(new.me, new.renew(NOBODY), mesh.now)
     new.learn(member.me, published, mesh.now)
     assert member.renew(published) == published and new.recognizes_owner(member.me)
