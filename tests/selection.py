@@ -28,6 +28,7 @@ OUTSIDE_CI = ("very_long", "rare")
 NOT_APPLICABLE = "not applicable: "
 MARKERS = (
     "processes: starts a process, so CI runs it only when its part has changed or its turn is due",
+    "slow: starts no process but takes over a second, so CI runs it with the process tests",
     "long: takes more than a few seconds, so CI runs it only when its share is due",
     "sample(n): n of the cases run by default, and the others are `long`",
     "main_path(**parameters): every CI run includes the cases with these parameters, or else the first long case",
@@ -36,7 +37,7 @@ MARKERS = (
     "also_in(stage): also runs in the environment of this stage",
     "only_in(stage): in CI, only the environment of this stage can run it",
 )
-_SLOW_MODULE = re.compile(r"^pytestmark = (\[\s*)?pytest\.mark\.(processes|long)\b", re.MULTILINE)
+_SLOW_MODULE = re.compile(r"^pytestmark = (\[\s*)?pytest\.mark\.(processes|slow|long)\b", re.MULTILINE)
 
 
 class Due(NamedTuple):
@@ -63,7 +64,7 @@ def is_outside_ci(item: pytest.Item) -> bool:
 
 
 def is_quick(item: pytest.Item) -> bool:
-    return not any(map(item.get_closest_marker, ("long", "processes")))
+    return not any(map(item.get_closest_marker, ("long", "processes", "slow")))
 
 
 def is_selected(item: pytest.Item, stage: str, due: Due) -> bool:
@@ -92,7 +93,7 @@ def is_imported(file: Path, stage: str | None, due: Due) -> bool:
     if stage == "quick":
         return not _SLOW_MODULE.search(source)
     if stage == "processes":
-        return "mark.processes" in source and _is_due(file, due)
+        return ("mark.processes" in source or "mark.slow" in source) and _is_due(file, due)
     return f'_in("{stage}")' in source
 
 

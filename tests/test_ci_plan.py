@@ -45,6 +45,7 @@ def test_edits_add_their_tests_and_leave_the_share(clone):
     (clone / "editors").mkdir()
     (clone / "editors" / "untracked.py").touch()
     changed = ["tests/benchmarks", "tests/cli/test_new.py", "tests/dht", "tests/editor", "tests/peer"]
+    changed.append("tests/simulations")
     assert make_plan(clone, TODAY) == (2, changed, "lowest", ["meshes", "static"])
 
 

@@ -58,6 +58,7 @@ def same(left, right):
     return left == right
 
 
+@pytest.mark.slow
 @given(values)
 @example(datetime.datetime(1945, 10, 14, 23, 0, tzinfo=zoneinfo.ZoneInfo("Asia/Kolkata")))
 def test_round_trip(value):
@@ -279,13 +280,14 @@ def test_random_bytes(data):
     decode_anything(data)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @given(st.integers(-128, 127), st.binary(max_size=60) | values.map(lambda value: codec.encode(value)[0]))
 @settings(max_examples=300)
 def test_random_extensions(code, data):
     decode_anything(msgspec.msgpack.encode(msgspec.msgpack.Ext(code, data)), [b"abc"])
 
 
+@pytest.mark.slow
 @given(values, st.data())
 @settings(max_examples=200)
 def test_damaged_values(value, data):

@@ -70,8 +70,10 @@ def test_quick(): pass
     assert run(source, "--stage=long", f"--share={SHARES[shares.index([])]}")[0] == []
 
 
-def test_process_tests_run_in_their_turn_or_after_a_change(run):
-    source = "@mark.processes\ndef test_slow(): pass\ndef test_quick(): pass"
+@pytest.mark.parametrize("marker", ["processes", "slow"])
+def test_process_tests_run_in_their_turn_or_after_a_change(run, marker):
+    source = f"@mark.{marker}\ndef test_slow(): pass\ndef test_quick(): pass"
+    assert run(source, "--quick")[0] == ["quick"]
     turns = [run(source, "--stage=processes", f"--share={share}")[0] for share in SHARES[: len(TURNS)]]
     assert list(filter(None, turns)) == [["slow"]]
     other_turn = "--stage=processes", f"--share={SHARES[turns.index([])]}"

@@ -294,7 +294,7 @@ anything = st.recursive(
 )
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @given(st.one_of(st.text(), st.lists(words).map(" ".join), st.lists(words).map("".join)))
 def test_parser_raises_only_value_error(text):
     try:
@@ -310,6 +310,7 @@ def test_requirement_round_trip(requirement):
     assert parse_requirement(str(requirement)) == requirement
 
 
+@pytest.mark.slow
 @given(requirements, st.data())
 @example(Compare("a", ">=", Number("9" * 1999)), None)
 def test_lacks_agrees_with_met_by(requirement, data):

@@ -89,6 +89,7 @@ def pool():
         yield made
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", CHANGES)
 def test_only_a_change_packs_again(program, pack, blobs, change):
     first = pack(program["read"])
@@ -111,6 +112,7 @@ def test_a_removed_blob_is_stored_again(program, pack, blobs):
     assert blobs.path(pack(program["read"]).code).exists()
 
 
+@pytest.mark.slow
 def test_very_many_objects_are_packed_each_time(pack):
     values = [range(number) for number in range(OBJECTS_MAX // 2)]
     first = pack(function := lambda: values)

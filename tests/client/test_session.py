@@ -507,6 +507,7 @@ def test_stale_files_are_logged_with_any_suffix(tmp_path, monkeypatch, caplog, l
     assert "out/b.heic" in caplog.text
 
 
+@pytest.mark.slow
 def test_data_frame_index_becomes_key_columns(session):
     frame = pytest.importorskip("pandas").DataFrame({"Shop": ["a", "b"], 2026: [1.5, None]})
     text = "Job:Main(MapCollection:rows) { Return(rows); }"

@@ -1,6 +1,7 @@
 """The core never raises on a message of a member, keeps its invariants and stays within its limits."""
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -81,6 +82,7 @@ def test_messages_of_any_shape(tag, fields, reliable):
     run(anna, 3.0)
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.tuples(well_formed, st.sampled_from(["ben", "cleo", "dora"]), st.booleans()), max_size=8))
 def test_well_formed_messages_with_any_content(messages):

@@ -60,6 +60,7 @@ def test_shared_private_address_does_not_mask_death(seed):
     assert [mesh.state(victim, at) for at in mesh.cores if at != victim] == [MemberState.DEAD] * 3
 
 
+@pytest.mark.slow
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("loss", [0.05, 0.2])
 def test_packet_loss_causes_no_false_deaths(loss):
@@ -110,6 +111,7 @@ def test_partition_heals_without_links():
     assert all_alive(mesh) and mesh.deaths() == []
 
 
+@pytest.mark.slow
 def test_isolated_peer_catches_up():
     """A returned peer must request the others' records: it dropped them when the others seemed dead, and nobody pushes
     them again."""
@@ -138,6 +140,7 @@ def test_short_partition_has_no_lasting_effect():
     assert all_alive(mesh)
 
 
+@pytest.mark.slow
 def test_frozen_peer_is_declared_dead_and_recovers():
     mesh = Mesh(seed=1).settled(8)
     frozen_at = mesh.now
@@ -152,7 +155,7 @@ def test_frozen_peer_is_declared_dead_and_recovers():
     assert victim in mesh.running
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_long_sleep_causes_no_false_deaths():
     """Its messages are lost, and its links are closed when it wakes."""
     mesh = Mesh(seed=1).settled(8)
@@ -322,7 +325,7 @@ def large() -> Mesh:
     return mesh
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_in_a_large_mesh_views_are_full_and_bounded(large):
     sizes = [len(gossip.alive()) for gossip in large.cores.values()]
     assert min(sizes) >= 20 and max(sizes) <= 24 + 20

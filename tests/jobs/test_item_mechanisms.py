@@ -52,6 +52,7 @@ def test_hung_item_with_effects_reruns_only_on_requeue():
     assert story.begins("a").ends("a", 1.0).done
 
 
+@pytest.mark.slow
 @given(st.lists(PIECES, max_size=3), PIECES, st.booleans())
 def test_output_differing_from_result_is_reported(attempts, final, by_line):
     printed, result = bytearray(), b"".join(final)

@@ -14,6 +14,7 @@ SEEDS = 300
 PER_TEST = 10
 
 
+@pytest.mark.slow
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("first", range(0, SEEDS, PER_TEST))
 def test_random_scripts_match_serial_execution(first):

@@ -146,7 +146,7 @@ def both_forms(table: ColumnTable) -> tuple[ColumnRows, list[dict[str, Any]]]:
     return lazy_rows(CODEC.decode_lone_table(*encoded), rows_min=1), CODEC.decode(*encoded)[0]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("seeds", [[*range(25), 182, 387], pytest.param(range(25, 1000), marks=pytest.mark.long)])
 def test_column_and_row_execution_agree(seeds: Iterable[int]) -> None:
     for seed in seeds:

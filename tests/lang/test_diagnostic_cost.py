@@ -15,6 +15,7 @@ def calls(text):
     return sum(each.callcount for each in profile.getstats())
 
 
+@pytest.mark.slow
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("fault", ["Trace(unknown);", "unknown{} = 1;"])
 @pytest.mark.parametrize("apart", [False, True])

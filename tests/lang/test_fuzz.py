@@ -105,7 +105,7 @@ def test_mutations(data):
     check(text)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @bounded
 @given(st.data())
 def test_layout_of_good_scripts(data):

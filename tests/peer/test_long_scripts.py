@@ -29,7 +29,7 @@ async def turns_during[T](work: Coroutine[Any, Any, T]) -> tuple[int, T]:
     return turns, task.result()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_compilation_does_not_block_loop(tmp_path: Path) -> None:
     """Both for a new job, and for one that was stored, as after a takeover."""
 

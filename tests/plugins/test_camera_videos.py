@@ -138,6 +138,7 @@ def test_the_track_with_the_microphone_is_used(runner, clip, capsys):
     assert "has 2 audio tracks: only the first is used" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a.mkv", "a.avi", "a.mp4"])
 def test_truncated_video_is_reported(runner, clip, capsys, name):
     noise = np.random.default_rng(1).integers(0, 255, (100, 48, 64, 3), np.uint8)
@@ -417,6 +418,7 @@ def test_slide_show_reports_all_credits_and_terms(runner, capsys):
     assert '"Studio A", "Archive B"' in output and "not before noon" in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "used"), [(3, 2), (6, 3), (8, 3)])
 def test_every_recorder_channel_is_mixed_in(runner, clip, tmp_path, count, used):
     samples = np.zeros((44100, count), "<i2")

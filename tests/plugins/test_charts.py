@@ -26,6 +26,7 @@ def heights(png, color=BLUE):
     return np.array([each for each in dict.fromkeys(columns) if each > 20 and columns.count(each) > 20])
 
 
+@pytest.mark.slow
 def test_bars_and_bins_are_proportional():
     png = CHART.Bar([{"k": "a", "u": 1, "v": 4}, {"k": "b", "u": 2, "v": 3}], "K", ["u", "v"])
     found = np.concatenate([heights(png), heights(png, ORANGE)])

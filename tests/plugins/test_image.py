@@ -102,6 +102,7 @@ def test_tone(runner, photo):
     assert np.asarray(load_image(runner("Image.Contrast", photo, 0))).std() == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "media_type"),
     [
@@ -257,6 +258,7 @@ def test_results_are_adopted(runner):
             kind.adopt(wrong, runner.blobs)
 
 
+@pytest.mark.slow
 def test_a_photo_of_200_megapixels_is_read(runner):
     Pillow.new("L", (16320, 12240), 90).save(runner.root / "large.jpg")
     small = load_image(runner("Image.Thumbnail", runner("Image.Open", "large.jpg"), 400))

@@ -51,6 +51,7 @@ def write(file, kind):
     return file.read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["parquet", "file", "stream", "sqlite", "csv"])
 def test_formats_are_detected_despite_compression(runner, kind):
     data = write(runner.root / "t.dat", kind)
@@ -223,6 +224,7 @@ ESCAPES = [
 ]
 
 
+@pytest.mark.slow
 def test_attack_sql_escapes_job_files(runner, tmp_path, monkeypatch):
     (tmp_path / "secret.csv").write_text("hidden\n1\n")
     (runner.root / "link.csv").symlink_to(tmp_path / "secret.csv")
@@ -268,7 +270,7 @@ def test_parts_hold_every_row_once(runner):
     assert [each.code for each in warnings] == ["files-remain"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("field", ["memory_bytes", "memory_max_bytes"])
 def test_large_sort_spills_to_disk(tmp_path, field):
     context = Context(BlobStore(tmp_path / "blobs"), [tmp_path], tmp_path)

@@ -139,6 +139,7 @@ def test_pandas_writers(runner: ActivityRunner) -> None:
         assert runner("Table.Read", name) == [{"Column1": at} | row for at, row in enumerate(rows)]
 
 
+@pytest.mark.slow
 def test_a_margin_and_a_stray_cell_in_a_workbook(runner: ActivityRunner) -> None:
     with xlsxwriter.Workbook(runner.root / "t.xlsx") as book:
         for name, far in (("formatted", None), ("stray", "x")):

@@ -252,6 +252,7 @@ def random_cell(rng: random.Random) -> object:
     return "".join(rng.choices(PIECES, k=rng.randint(1, 8))).strip() or "x"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("separator", [",", ";", "\t"])
 def test_any_string_round_trips(separator: str) -> None:
     """Each column has texts that no rule could take for numbers, so every cell must come back with its own text."""

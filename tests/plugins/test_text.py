@@ -232,6 +232,7 @@ def test_template_formats_or_gives_clear_error(template: str) -> None:
     assert isinstance(result, str)
 
 
+@pytest.mark.slow
 def test_strings_are_bounded(runner: ActivityRunner) -> None:
     half = "a" * (STRING_CHARS_MAX // 2 + 1)
     for work in (
@@ -336,6 +337,7 @@ def test_a_text_of_17_million_characters_is_read(tmp_path: Path) -> None:
     assert [(len(each), each[-2:]) for each in read] == [(len(long), "aé")] * 2
 
 
+@pytest.mark.slow
 def test_oversized_file_is_refused_by_name(tmp_path: Path) -> None:
     """Bytes count: in UTF-32 these are 64 million characters, which a String would hold."""
     runner = ActivityRunner(tmp_path, Files(), Text())

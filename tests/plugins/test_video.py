@@ -69,7 +69,7 @@ def test_output_is_deterministic(runner, film, pictures):
     assert runner("Video.Compose", pictures, crf=40).size < film.size
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_output_ignores_uninitialized_memory(tmp_path):
     """The encoder looks ahead over many frames, and its notes about them may depend on nothing else."""
     photo = load_image(PHOTO)
@@ -282,6 +282,7 @@ def write_video(path, codec="libx264", fps=25, count=40, options=None, start=0, 
             container.mux(track.encode(None))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "codec", "options"),
     [
@@ -345,6 +346,7 @@ def test_joined_videos_keep_times_and_audio(runner, tmp_path):
     assert [tone_at(whole, at) for at in (0.1, 0.7, 0.9, 1.1, 1.3, 1.6, 1.85)] == [440, 440, 0, 0, 440, 440, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "codec", "sound"), [("a.ts", "libx264", 1.6), ("a.mpg", "mpeg2video", 0)])
 def test_concatenated_recordings_keep_lengths(runner, tmp_path, name, codec, sound):
     both = b""
@@ -373,6 +375,7 @@ def test_trailing_audio_warns(runner, tmp_path, capsys, sound, is_reported):
     assert ("1.0 s of sound after its last image" in capsys.readouterr().out) is is_reported
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("sound", "is_short", "is_cut"), [(0.8, 1, 0), (3.0, 0, 0), (3.4, 0, 0), (7.0, 0, 1)])
 def test_audio_length_mismatch_warns(runner, tmp_path, capsys, sound, is_short, is_cut):
     write_video(tmp_path / "film.mp4", count=80)
@@ -469,6 +472,7 @@ def test_save_does_not_overwrite_other_camera_video(runner, film):
     assert (runner.root / "two.own1.mp4").read_bytes() == original
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a.mp4", "a.mkv", "a.ts"])
 def test_cut_has_matching_frames_and_audio(runner, tmp_path, name, capsys):
     write_video(tmp_path / name, fps=10, count=60, sound=4.5)
@@ -492,6 +496,7 @@ def test_truncated_transport_stream_warns(runner, tmp_path, capsys, lost):
     assert ("is truncated" in capsys.readouterr().out) == bool(lost)
 
 
+@pytest.mark.slow
 def test_slide_show_cut_keeps_last_slide(runner, tmp_path):
     slides = [runner("Image.Color", 64, 64, f"#{50 * at:02x}0000") for at in range(5)]
     film = runner("Video.Compose", slides, 1 / 3)

@@ -67,6 +67,7 @@ def start_call(log):
     return FolderMirror(workspace, store, SimpleNamespace(ask=ask)), workspace.folder / log.name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lines", [1, 100_000])
 def test_appends_do_not_conflict(log, lines):
     log.write_bytes(expected := b"old\n" * lines)

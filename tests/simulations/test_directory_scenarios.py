@@ -37,7 +37,7 @@ def elsewhere(name: str, hash_seed: str) -> str:
     return done.stdout.strip()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1])
 def test_records_survive_30_percent_failure(seed):
     run = played("directory", 45, seed)
@@ -46,6 +46,7 @@ def test_records_survive_30_percent_failure(seed):
     assert all(each.holds(run.samples) is not False for each in SCENARIOS["directory"].figures)
 
 
+@pytest.mark.slow
 def test_capable_peers_are_found():
     run = played("directory-capable", 50)
     assert run.faults == []

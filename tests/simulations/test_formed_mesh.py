@@ -1,5 +1,7 @@
 """Peers of a mesh that is formed at once have the same views as after forming it by messages."""
 
+import pytest
+
 from meshwit.gossip.config import GossipConfig
 from meshwit.model.ids import id_bytes
 from simulations.engine import Simulation
@@ -32,6 +34,7 @@ def test_large_mesh_views_match_peer_selection():
         assert not any(table.wants(id_bytes(each.id)) for each in strangers)
 
 
+@pytest.mark.slow
 def test_shared_record_reaches_large_mesh():
     mesh = mesh_of(200, 16)
     author, *others = mesh.formed(200)

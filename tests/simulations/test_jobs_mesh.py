@@ -56,6 +56,7 @@ def lab(request):
         assert made.run.faults == []
 
 
+@pytest.mark.slow
 def test_simultaneous_start_keeps_one_link_per_pair():
     given_up = 0
     for seed in range(10):
@@ -78,6 +79,7 @@ def test_kill_is_detected_immediately(lab):
     assert lab.until(lambda: all(lab.state(each, 3) is MemberState.DEAD for each in range(3)), 0.5)
 
 
+@pytest.mark.slow
 def test_pulled_cable_closes_links_on_declared_death(lab):
     lab.mesh.unplug(lab.devices[3])
     peer = lab.mesh.running.pop(lab.devices[3].id)
@@ -98,6 +100,7 @@ def test_restarted_peer_relinks_with_higher_incarnation(lab):
     assert lab.peer(0).core.members[lab.devices[3].id].incarnation == lab.peer(3).core.incarnation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("one_way", [False, True])
 def test_partition_heals(lab, one_way):
     cut = lab.mesh.cut(lab.devices[:2], lab.devices[2:], one_way=one_way)
@@ -109,6 +112,7 @@ def test_partition_heals(lab, one_way):
     assert lab.until(lab.mesh.whole, 10.0)
 
 
+@pytest.mark.slow
 def test_frozen_peer_recovers(lab):
     lab.mesh.gossip.all_disturbed(float("inf"))
     lab.mesh.freeze(lab.devices[3], 8.0)
@@ -169,6 +173,7 @@ def test_speeds_and_loads_are_gossiped(lab):
         assert worker.speed_at("Lab.Square").per_s == 7.0
 
 
+@pytest.mark.slow
 def test_mesh_survives_all_kinds_of_garbage():
     for seed in range(5):
         with Lab(5, seed) as lab:

@@ -10,14 +10,14 @@ from simulations.scenarios import SCENARIOS
 SEEDS_EACH = 10
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.sample(6)
 @pytest.mark.parametrize(("scenario", "seed", "what"), KNOWN_SEEDS)
 def test_regression_seeds(scenario, seed, what):
     assert play(Task(scenario, seed, 6, 0.0)).faults == [], what
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("first", range(0, 2000, SEEDS_EACH))
 def test_jobs_end_under_any_faults(first):
@@ -25,7 +25,7 @@ def test_jobs_end_under_any_faults(first):
     assert wrong == {}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("first", range(0, 100, SEEDS_EACH))
 def test_at_most_once_items_start_once(first):
@@ -63,6 +63,7 @@ def test_the_check_of_files_notices_a_missing_rule(monkeypatch, rule, without, f
     assert any(fault in found for seed in range(60) for found in _faults(seed, "takeover-splits"))
 
 
+@pytest.mark.slow
 def test_a_timer_ignores_the_clock_jump_of_an_earlier_leader():
     assert play(Task("takeover", 7399820126, 8, 0.0)).faults == []
 

@@ -299,6 +299,7 @@ def chatter(seed: int) -> str:
     return lab.simulation.digest()
 
 
+@pytest.mark.slow
 def test_seed_determines_run():
     assert chatter(1) == chatter(1)
     assert len({chatter(seed) for seed in range(5)}) == 5

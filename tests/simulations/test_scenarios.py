@@ -53,6 +53,7 @@ def test_each_scenario_has_a_short_version():
     assert set(SHORT) | set(DIRECTORY) | {each.name for each in SCHEDULING} | jobs == set(SCENARIOS)
 
 
+@pytest.mark.slow
 @pytest.mark.sample(6)
 @pytest.mark.parametrize("name", SHORT)
 def test_scenario_meets_targets_deterministically(name):

@@ -17,6 +17,7 @@ HARD = {"grid-few-lognormal", "grid-lognormal", "grid-large", "grid-slow-peer", 
 EASY = sorted(name for name in SCENARIOS if name.startswith("grid-") and name not in HARD)
 
 
+@pytest.mark.slow
 @pytest.mark.sample(5)
 @pytest.mark.parametrize("name", EASY)
 def test_targets_are_reached(name):
@@ -30,7 +31,7 @@ def test_run_is_independent_of_hash_seed():
     assert play(Task("grid-few-equal", 3, 4, 0.0, twice=True)).faults == []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seeds", "statistic"), [(100, "mean"), pytest.param(1000, "p95", marks=pytest.mark.long)], ids=["mean", "tail"]
 )
@@ -43,27 +44,28 @@ def test_unknown_durations_beat_plain_pull(seeds, statistic):
     assert sum(samples["finished tasks given again"]) == 0
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_slow_peer_does_not_make_a_step_slower():
     samples = play(Task("grid-slow-peer", 1, 5, 0.0)).samples
     assert max(samples["equal slower"]) <= 1.01
     assert max(samples["few-equal slower"]) <= 1.01
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_no_random_mesh_is_much_slower_than_its_caller():
     runs = [play(Task("grid-meshes", seed, 0, 0.0)) for seed in range(12)]
     assert [fault for played in runs for fault in played.faults] == []
     assert max(pooled(runs)["over the caller alone"]) <= 1.25
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_many_peers_end_together():
     played = play(Task("grid-large", 1, 20, 0.0))
     assert played.faults == []
     assert played.samples["Adaptive"][0] <= 1.01
 
 
+@pytest.mark.slow
 @pytest.mark.sample(13)
 @pytest.mark.parametrize("strategy", ["Balanced", "Queued", "Adaptive"])
 @pytest.mark.parametrize("name", sorted(CASES))

@@ -46,6 +46,7 @@ def test_json_of_a_linux_worker_names_the_file_on_windows(tmp_path, drive):
 PIECES = [str(ROOT), json.dumps(str(ROOT))[1:-1], ROOT.as_posix(), "C:", "file:///", "\\", "/", "a", " ", "\n", '"']
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(PIECES), max_size=8), st.integers(1, 60), st.sampled_from(["", "D:"]))
 def test_live_output_equals_the_final_one(tmp_path_factory, pieces, step, drive):
     text, roots = "".join(pieces) + "\n", (str(ROOT).encode(), drive.encode())

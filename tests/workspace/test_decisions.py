@@ -84,6 +84,7 @@ ENTRIES = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(st.dictionaries(PATHS, ENTRIES), st.dictionaries(PATHS, ENTRIES), st.dictionaries(PATHS, ENTRIES), st.booleans())
 def test_arbitrary_replies_are_safe(changes, seen, now, is_finished):
     attempt = Attempt(changes, seen, CopyFindings(read=list(now)), is_finished=is_finished)

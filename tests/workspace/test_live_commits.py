@@ -57,6 +57,7 @@ def apply(file, changes, job="job"):
     return FolderJournal.open(journal_path(file.parent, job))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("original", [None, b"original"])
 def test_undo_reverses_every_sequence_of_changes(file, original):
     if original:

@@ -148,6 +148,7 @@ def test_a_new_folder_waits_for_a_scanner(folder):
     assert scanned and read_tree(folder) == make_tree(5)
 
 
+@pytest.mark.slow
 def test_other_threads_commit_between_groups(folder):
     destination = Destination(folder, BlobStore(folder.parent / "blobs"), "job")
     trees = [make_tree(1, f"new{number}") for number in range(240)]

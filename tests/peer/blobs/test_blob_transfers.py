@@ -56,6 +56,7 @@ def test_staggered_fetchers_share_chunks():
     assert copies(hash, holder) <= 2.5
 
 
+@pytest.mark.slow
 def test_slow_uplinks_are_not_penalized():
     """At 4 chunks a second for all, chunks come later than the patience: some come twice."""
     swarm = Swarm()
@@ -235,6 +236,7 @@ def test_random_bytes_never_raise(raw):
     assert decode(raw) is None or isinstance(decode(raw), msgspec.Struct)
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(st.lists(st.tuples(st.integers(1, 3), MESSAGES), max_size=25))
 def test_no_order_of_messages_raises(dialogue):

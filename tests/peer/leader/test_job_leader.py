@@ -402,6 +402,7 @@ def test_a_timer_counts_from_its_last_round():
     assert job.run_timers().variables == {"n": 14}
 
 
+@pytest.mark.slow
 def test_progress_is_rate_limited():
     job = LeaderHarness(grid(1000))
     for number in range(400):

@@ -18,7 +18,7 @@ from tests.lang.machine import Machine, compiled
 from tests.lang.random_scripts import random_script
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("first", range(0, 40, 10))
 def test_random_jobs_have_the_same_outcome_under_any_leaders(first):
@@ -51,6 +51,7 @@ Job:Inner(Int:a)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_random_values_times_and_nested_jobs_survive_takeovers(seed):
     program = compile_job(CHANCE.replace('String:when = "" + DateTime.Now(); ', ""), INNER)

@@ -13,7 +13,7 @@ NAMES = ("den", "attic", "barn")
 STRATEGIES = ("Adaptive", "Queued", "Balanced")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.data(), st.sampled_from(STRATEGIES), st.booleans(), st.sampled_from((0, 2)))
 def test_all_items_complete_with_random_peers(data, strategy, estimated, peers_max):

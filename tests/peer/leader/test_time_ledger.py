@@ -140,6 +140,7 @@ def test_a_limit_on_runs_applies_to_one_device_too():
     assert account.alone_s == pytest.approx(32)
 
 
+@pytest.mark.slow
 def test_estimates_are_within_a_quarter_of_the_job_alone():
     errors = []
     for seed in range(300):

@@ -148,6 +148,7 @@ def test_a_block_by_a_person_discards_the_held_results():
     assert totals(job)["discarded"] > 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_losses_and_pauses_at_any_moment_lose_nothing(seed):
     rng, simulation = random.Random(seed), Simulation(seed)

@@ -67,6 +67,7 @@ def test_churn_changes_few_links():
         assert len(before ^ wanted_links(me, [each for each in others if each != gone])) <= 3
 
 
+@pytest.mark.slow
 def test_large_mesh_has_small_diameter_and_bounded_degree():
     peers = ids(1000)
     linked = graph(peers)
@@ -76,6 +77,7 @@ def test_large_mesh_has_small_diameter_and_bounded_degree():
     assert degrees[-1] <= 4 * LINKS_MAX
 
 
+@pytest.mark.slow
 def test_most_links_are_mutual():
     peers = ids(1000)
     wanted = {peer: wanted_links(peer, peers) for peer in peers}
@@ -83,6 +85,7 @@ def test_most_links_are_mutual():
     assert mutual / sum(map(len, wanted.values())) > 0.6
 
 
+@pytest.mark.slow
 def test_partial_views_stay_connected():
     """As gossip has it in a wide mesh: half of each peer's view are its nearest, half a sample."""
     peers = ids(1000)

@@ -99,6 +99,7 @@ def test_gpus_are_named_with_their_number():
     assert gpus(**{"gpu.name": 7}) == gpus() == []
 
 
+@pytest.mark.slow
 @given(
     MEMBERS,
     st.sampled_from(["cpu.cores", "memory", "gpu.count", "gpu.name"]),

@@ -87,6 +87,7 @@ def test_arbitrary_messagepack_never_raises(value):
         decode(raw, form)
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from(list(MemberProfile.__struct_fields__)), ANYTHING))
 def test_wrong_field_types_never_raise(fields):
     found = decode(msgspec.msgpack.encode(fields), MemberProfile)

@@ -113,6 +113,7 @@ def plain(parcel: Parcel) -> tuple[JobMessage, list[bytes]]:
 # --- what is sent arrives ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @given(st.lists(parcels, max_size=4))
 def test_messages_round_trip_with_buffers(sent):
     packer, unpacker = Packer(), Unpacker(ROOM)
@@ -121,6 +122,7 @@ def test_messages_round_trip_with_buffers(sent):
     assert unpack_all(unpacker, frames) == sent
 
 
+@pytest.mark.slow
 @given(st.lists(parcels, max_size=3), st.lists(parcels, max_size=3), st.randoms(use_true_random=False))
 def test_two_links_do_not_mix(one, other, random):
     """Their streams have the same numbers."""
@@ -137,6 +139,7 @@ def test_two_links_do_not_mix(one, other, random):
     assert [came for _, _, _, came in links] == [one, other]
 
 
+@pytest.mark.slow
 @given(messages.filter(lambda each: not getattr(each, "header", b"")), parcels, st.data())
 def test_small_message_interleaves_with_large(small, large, data):
     packer, unpacker = Packer(), Unpacker(ROOM)

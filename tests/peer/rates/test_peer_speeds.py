@@ -177,6 +177,7 @@ def test_invalid_rates_are_ignored(said):
     assert not speeds.seen
 
 
+@pytest.mark.slow
 def test_the_oldest_is_forgotten():
     speeds = PeerSpeeds()
     for number in range(SEEN_MAX):

@@ -139,6 +139,7 @@ def test_read_is_bounded_but_never_empty(store):
     assert store.read("job", LOGS[0], 10, 12, MANY) == []
 
 
+@pytest.mark.slow
 def test_large_buffers_come_back(store):
     """In pieces, whose seams lie within buffers."""
     buffers = [random.Random(size).randbytes(size) for size in (17 << 20, 0, 5, 3 << 20, 13 << 20)]
@@ -433,7 +434,7 @@ def damaged_copy(source: Path, target: Path, seed: int) -> None:
     path.write_bytes(data)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("which", [0, 1], ids=["the file", "the file and its -wal"])
 def test_any_corruption_leaves_log_prefixes(written, tmp_path, which):
     for seed in range(40):
@@ -458,6 +459,7 @@ def test_bad_page_spares_other_jobs(written, tmp_path):
     assert whole.count(True) > len(whole) / 2
 
 
+@pytest.mark.slow
 def test_large_records_survive_reopening(tmp_path):
     long = [LogRecord(AnswerRecord((n,), 0, Content(random.Random(n).randbytes(18_000_000 - n)))) for n in (1, 2)]
     with contextlib.closing(JobStore(tmp_path)) as first:

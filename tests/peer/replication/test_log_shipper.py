@@ -110,7 +110,7 @@ async def ship_all(leader: Leader) -> None:
         leader.sender.acknowledged(PEER, leader.standby.say())
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_bytes_in_flight_are_bounded(tmp_path):
     async def scene(leader: Leader) -> None:
         leader.write(3 * FITTING)
@@ -139,6 +139,7 @@ def test_disk_and_memory_records_stay_ordered(tmp_path, monkeypatch):
     play(tmp_path, scene)
 
 
+@pytest.mark.slow
 def test_catch_up_from_requested_position(tmp_path):
     async def scene(leader: Leader) -> None:
         leader.write(2 * FITTING)
@@ -151,6 +152,7 @@ def test_catch_up_from_requested_position(tmp_path):
     play(tmp_path, scene)
 
 
+@pytest.mark.slow
 def test_departed_peer_gets_nothing_until_return(tmp_path):
     async def scene(leader: Leader) -> None:
         leader.write(2 * FITTING)

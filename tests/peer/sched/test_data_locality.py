@@ -133,6 +133,7 @@ def test_groups_match_pending_items(estimated):
             assert group.positions == sorted(group.positions)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["kill", "freeze"])
 @pytest.mark.parametrize("strategy", STRATEGIES)
 def test_completes_after_holder_leaves(strategy, what):
@@ -145,6 +146,7 @@ def test_completes_after_holder_leaves(strategy, what):
         assert step.given_again == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strategy", STRATEGIES)
 def test_locality_improves_makespan(strategy):
     """Moving takes twice as long as a task."""

@@ -439,7 +439,7 @@ def test_all_report_shapes_are_booked_alike():
     assert grid.perform(scheduler.finished(B, row, [0.1] * len(row), 1.4)).scheduler.strays == 2 + len(mine) + len(row)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(st.data(), st.sampled_from(STRATEGIES), st.integers(0, 30), st.booleans())
 def test_each_item_ends_exactly_once(data, strategy, count, estimated):

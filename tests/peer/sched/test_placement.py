@@ -58,6 +58,7 @@ def test_a_fast_device_that_was_too_late_for_the_first_items_gets_later_ones(kin
     assert done_by["other"] >= 4 and seconds < 1.1 * 130
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("duplicates", [False, True])
 @pytest.mark.parametrize(("slots", "home_first_s"), [(1, 0.0), (1, 4.0), (2, 0.0)])
 def test_a_slow_first_call_does_not_idle_a_device(slots, home_first_s, duplicates):
@@ -72,6 +73,7 @@ def test_a_first_call_that_loses_to_its_duplicate_still_warms_its_process(count,
     assert play(0.05, count, rounds=rounds, duplicates=True, other=other)[1]["other"] >= 180
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("start_s", "first_s"), [(70.0, 20.0), (0.0, 100.0), (0.0, 200.0)])
 def test_a_device_that_starts_late_or_loads_for_minutes_helps_in_the_end(start_s, first_s):
     assert play(0.5, 20, rounds=70, duplicates=True, other=Device(start_s=start_s, first_s=first_s))[1]["other"] >= 100
@@ -115,6 +117,7 @@ def test_work_leaves_for_a_clearly_faster_device_or_a_free_slot(kind):
     assert play(1.0, 4, kind=kind, home=Device(slots=2), other=Device(slots=2))[1] == {"home": 2, "other": 2}
 
 
+@pytest.mark.slow
 @every_kind
 @pytest.mark.parametrize("home", [850, 620, 340, 200])
 def test_a_thousand_equal_frames_are_divided_by_score(home, kind):
@@ -158,6 +161,7 @@ def test_a_result_travels_while_the_next_task_runs(kind):
     assert play(2.0, 100, kind=kind, sizes=(0, WI_FI), other=Device(bytes_per_s=WI_FI))[0] < 106
 
 
+@pytest.mark.slow
 @every_kind
 def test_a_wide_device_on_a_slow_link_gets_what_the_link_carries(kind):
     """Alone, the job takes 300 s. The link carries an item in each second, which adds half of the caller's speed."""

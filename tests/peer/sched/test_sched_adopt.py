@@ -140,6 +140,7 @@ def test_adopted_once_items_run_once():
     assert 0 not in grid.items("b")
 
 
+@pytest.mark.slow
 @settings(max_examples=80, deadline=None)
 @given(
     strategy=st.sampled_from(STRATEGIES),

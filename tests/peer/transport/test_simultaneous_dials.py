@@ -40,7 +40,7 @@ def settled(*both: TestPeer) -> bool:
 EXPECTED = [b"%d" % number for number in range(MESSAGES)]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("lower_first", [True, False])
 def test_hundreds_of_simultaneous_dials(tmp_path, lower_first):
@@ -77,6 +77,7 @@ def test_hundreds_of_simultaneous_dials(tmp_path, lower_first):
     run(main, 60)
 
 
+@pytest.mark.slow
 def test_data_on_losing_connection_arrives_first(tmp_path):
     """Megabytes wait on one connection when the other comes up: all arrive, in order, before later messages."""
 

@@ -525,6 +525,7 @@ MESSAGES = [
 ]
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=150)
 @given(st.lists(st.one_of(st.binary(max_size=80), st.sampled_from(MESSAGES).map(encode)), max_size=5), st.booleans())
 def test_attack_arbitrary_bytes(raws, with_code):
@@ -539,6 +540,7 @@ def test_attack_arbitrary_bytes(raws, with_code):
             assert not any(isinstance(each, Admit | Joined) for each in effects)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=80)
 @given(st.integers(0, 5), st.integers(0, 10**6), st.integers(1, 255))
 def test_attack_tampered_code_exchange(which, place, change):

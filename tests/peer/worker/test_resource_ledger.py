@@ -2,6 +2,7 @@
 
 from collections import Counter
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -24,6 +25,7 @@ def device() -> HostHarness:
     return hosting
 
 
+@pytest.mark.slow
 @given(st.lists(WANTED, min_size=1, max_size=4), st.randoms(use_true_random=False))
 def test_nothing_is_overbooked_and_every_batch_runs(steps, random):
     hosting = device()

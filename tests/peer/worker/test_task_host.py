@@ -400,6 +400,7 @@ def test_attack_duplicate_open():
     assert at.host.jobs() == {(ADA, "first")}
 
 
+@pytest.mark.slow
 def test_attack_too_many_steps():
     at = HostHarness()
     for step in range(STEPS_MAX):
