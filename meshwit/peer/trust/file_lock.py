@@ -6,7 +6,6 @@ of a peer may still be writing.
 
 import errno
 import os
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -40,11 +39,9 @@ class FileLock:
             hint = "set MESHWIT_HOME to another folder" if protected else "does it belong to another user?"
             raise TrustError(f"{path} cannot be opened ({error.strerror})", hint) from error
         try:
-            is_locked = filelock.lock_descriptor(handle, blocking=False)
-            if is_locked and sys.platform == "win32":
-                # A peer that has run since before an upgrade holds another byte, and must not share its profile.
-                is_locked = SYSTEM.try_lock(handle)
-            if is_locked:
+            # On Windows the two calls lock different bytes. A peer that has run since before an upgrade holds only the
+            # second, and must not share its profile.
+            if filelock.lock_descriptor(handle, blocking=False) and SYSTEM.try_lock(handle):
                 return cls(handle)
         except OSError as error:
             os.close(handle)
