@@ -15,7 +15,7 @@ EXTRAS: Final = {
     "charts": ("matplotlib>=3.10.7",),
     "media": _MEDIA,
     "render": ("mitsuba>=3.6", *_MEDIA),
-    "blender": ("bpy>=4.2", *_MEDIA),
+    "blender": ("blender-asset-tracer>=1.23,<2", *_MEDIA),
     "router": ("async-upnp-client>=0.44",),
     "editor": ("pygls>=2",),
     "snakemake": ("snakemake>=9.27,<10",),

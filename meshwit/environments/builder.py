@@ -10,9 +10,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from meshwit.environments.descriptions import STARTUP_VARIABLE, BuildError, NoInterpreterError, PackagePin
+from meshwit.environments.descriptions import STARTUP_VARIABLE, BuildError, PackagePin
 from meshwit.environments.indexes import pip_indexes, public_address, uv_indexes
-from meshwit.environments.installer import DISK_FULL, run_uv
+from meshwit.environments.installer import DISK_FULL, create_venv, run_uv
 from meshwit.environments.inventory import Inventory
 from meshwit.environments.recipes import EnvironmentRecipe, package_names, wheel_name
 from meshwit.environments.repacking import link_file, link_package
@@ -82,14 +82,8 @@ class _Build:
 
     async def _create(self) -> Path:
         """Create an empty environment, and return its package folder."""
-        python = self._recipe.python
         await asyncio.to_thread(self._store.make_room, 0, 0)
-        try:
-            await run_uv(self._scratch, "venv", "--no-project", f"--python={python}", str(self._folder))
-        except BuildError as reason:
-            if any(each in str(reason) for each in ("No interpreter", "download", "cannot be reached")):
-                raise NoInterpreterError(f"Python {python} is not installed, and uv cannot download it") from None
-            raise
+        await create_venv(self._scratch, self._recipe.python, self._folder)
         return next(self._folder.rglob("site-packages"))
 
     async def _fill(self, packages: Path) -> None:

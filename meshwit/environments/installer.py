@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from meshwit.environments.descriptions import BuildError
+from meshwit.environments.descriptions import BuildError, NoInterpreterError
 from meshwit.model.display_text import one_line
 
 DISK_FULL: Final = "the disk is full"
@@ -34,6 +34,16 @@ def find_uv() -> str | None:
     """The uv that was installed with meshwit, or else the owner's. A service's PATH often lacks both."""
     folders = sysconfig.get_path("scripts"), os.environ.get("PATH", ""), os.path.expanduser("~/.local/bin")
     return shutil.which("uv", path=os.pathsep.join(filter(None, folders)))
+
+
+async def create_venv(scratch: Path, python: str, folder: Path) -> None:
+    """Create an empty environment for an interpreter, a version or a range of versions. Raises BuildError."""
+    try:
+        await run_uv(scratch, "venv", "--no-project", f"--python={python}", str(folder))
+    except BuildError as reason:
+        if any(each in str(reason) for each in ("No interpreter", "download", "cannot be reached")):
+            raise NoInterpreterError(f"Python {python} is not installed, and uv cannot download it") from None
+        raise
 
 
 async def run_uv(scratch: Path, *arguments: str, indexes: Sequence[str] = ()) -> None:

@@ -14,6 +14,7 @@ from typing import Any
 import av
 import pytest
 
+from meshwit.client.render.package_setup import set_up_blender
 from meshwit.plugins.blender import installations as blenders
 from meshwit.plugins.programs.open_program import OpenProgram
 
@@ -27,6 +28,7 @@ def real_blender() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         if chosen := os.environ.get("MESHWIT_TEST_BLENDER"):
             patch.setenv("MESHWIT_BLENDER", chosen)
+            set_up_blender()
         else:
             patch.delenv("MESHWIT_BLENDER")
         if not blenders.commands():

@@ -14,6 +14,7 @@ from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.borrowing_consent import confirm_borrowing
 from meshwit.client.render.followed_renders import collect_renders
+from meshwit.client.render.package_setup import set_up_blender
 from meshwit.client.render.render_report import RenderProgress, RenderSummary
 from meshwit.client.render.scene_reading import report_scene_errors
 from meshwit.client.render.scene_rendering import render_scene, show_sent_files
@@ -94,6 +95,7 @@ def render(
                 show_sent_files(request, unsaved, as_json=as_json)
                 return
             confirm_borrowing(queue)
+            set_up_blender()
             outcome = render_scene(request, unsaved, as_json=as_json)
         except KeyboardInterrupt:
             console.say("stopped; run the command again to continue")

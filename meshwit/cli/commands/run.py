@@ -42,12 +42,14 @@ from meshwit.model.job_options import NO_OPTIONS, JobOptions, parse_whole_number
 
 if TYPE_CHECKING:
     from meshwit.client.jobs import compiling
+    from meshwit.client.render import package_setup
     from meshwit.peer.exec import process_start
 else:  # needed only where no peer runs
     compiling, process_start = (
         lazy_module("meshwit.client.jobs.compiling"),
         lazy_module("meshwit.peer.exec.process_start"),
     )
+    package_setup = lazy_module("meshwit.client.render.package_setup")
 
 app = CommandLine()
 _UNDECIDED = "--option-or-parameter."
@@ -234,6 +236,8 @@ def run_script(options: RunOptions) -> ExitCode:
             _print_plan(plan_job(compiled, job, options), options)
             return ExitCode.COMPLETED
         confirm_borrowing(options.queue)
+        if options.alone or not first_running():
+            package_setup.set_up_blender_for(compiled, job.name)
         if options.detach or (options.queue.is_scheduled and not (options.watch or options.alone)):
             _print_detached(submit_detached(compiled, job, options), options)
             return ExitCode.COMPLETED

@@ -22,6 +22,7 @@ from meshwit.client.device.login_service import (
 )
 from meshwit.client.device.service_handover import examine_service, find_previous_peer, hand_over, list_reached
 from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.render.package_setup import set_up_blender
 from meshwit.system import SYSTEM
 from meshwit.system.login_services import ServicePlan
 
@@ -43,6 +44,8 @@ def install(options: Options = None, dry_run: DryRun = False, as_json: AsJson = 
     with report_errors(as_json):
         made = plan_service(check_options(options or []))
         home = _parse(options or [])["home"]
+        if not dry_run:
+            set_up_blender()  # here, the user sees its progress
         previous = None if dry_run else find_previous_peer(home)
         reached = list_reached(previous)
         done = install_service(made, dry_run=dry_run)

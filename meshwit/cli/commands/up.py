@@ -40,11 +40,13 @@ from meshwit.client.device.up_options import (
     read_resources,
 )
 from meshwit.client.errors import CommandError
+from meshwit.client.render.package_setup import set_up_blender
 from meshwit.model.sizes import parse_size
 from meshwit.peer.control.peer_options import SERVICE_VARIABLE, JoinPrompt, MakePeer, UpOptions
 from meshwit.peer.control.runtime_file import home_folder
 from meshwit.system.home import explain_new_identity
 from meshwit.system.sandbox.policy import SandboxLimits
+from meshwit.updates.staging import TRIAL_VARIABLE
 
 app = CommandLine()
 
@@ -209,6 +211,8 @@ def up(
             console.say(notice)
         is_service = bool(os.environ.pop(SERVICE_VARIABLE, ""))  # tasks must not inherit it
         advise_on_view(home_folder(home), may_ask=not (log or is_service) and _is_interactive(as_json=as_json))
+        if TRIAL_VARIABLE not in os.environ:  # a slow download would roll the update back
+            set_up_blender()
         with prepare_start(options, unattended=log, is_service=is_service) as end_turn:
             if log:
                 _run_with_log(options, end_turn, child=False, asks=asks)

@@ -21,6 +21,7 @@ from typing import Any, Final, NamedTuple
 from meshwit.extras import install_command
 from meshwit.plugins.blender.blend_file import version_of
 from meshwit.plugins.blender.colour_config import environment_for
+from meshwit.plugins.blender.package_environment import find_environment
 from meshwit.plugins.programs.locations import Command, ProgramLocations, installed_commands, is_wrapper
 from meshwit.plugins.programs.open_program import OpenProgram, ProgramEndedError
 from meshwit.plugins.programs.surveys import survey_program
@@ -41,7 +42,7 @@ PLACES: Final = ProgramLocations(
     flatpak="org.blender.Blender",
 )
 _PACKAGE: Final = ("bpy",)
-INSTALL: Final = f"install Blender (blender.org), or on Python 3.11 or 3.13: {install_command('blender')}"
+INSTALL: Final = f"install Blender (blender.org), or run {install_command('blender')} and then `meshwit up`"
 _HOST: Final = Path(__file__).with_name("inside") / "host.py"
 _OPTIONS: Final = ("--background", "--factory-startup", "--disable-autoexec", "--python-exit-code", "1", "--python")
 _SURVEY: Final = "blender-1"
@@ -75,7 +76,7 @@ class Blender(NamedTuple):
     @property
     def is_package(self) -> bool:
         """True for `bpy`, which has no user interface."""
-        return self.command[0] == sys.executable
+        return _is_package(self.command)
 
     @property
     def name(self) -> str:
@@ -86,11 +87,22 @@ class Blender(NamedTuple):
 def commands() -> list[Command]:
     """The commands of all Blenders here, and that of the `bpy` package, which owners name `bpy`. Starts nothing."""
     found = installed_commands(PLACES)
-    if PLACES.variable not in os.environ:
-        found.append(_PACKAGE)
-    package = importlib.util.find_spec("bpy")
-    here = [] if package is None or package.origin is None else [(sys.executable, package.origin)]
-    return [each for each in found if each != _PACKAGE] + (here if _PACKAGE in found else [])
+    programs = [each for each in found if each != _PACKAGE]
+    is_allowed = _PACKAGE in found or PLACES.variable not in os.environ
+    package = find_package() if is_allowed else None
+    return programs if package is None else [*programs, package]
+
+
+def find_package() -> Command | None:
+    """The interpreter that has `bpy`, and the file of that module. Starts nothing."""
+    if environment := find_environment():
+        return environment.python, environment.module
+    package = importlib.util.find_spec("bpy")  # the owner may have built it for this Python
+    return None if package is None or package.origin is None else (sys.executable, package.origin)
+
+
+def _is_package(command: Command) -> bool:
+    return len(command) == 2  # a program has one part, and Flatpak more
 
 
 def installed_blenders() -> list[Blender]:
@@ -225,7 +237,11 @@ atexit.register(close_blender)
 
 def host_command(command: Command, script: Path = _HOST) -> list[str]:
     """The command that runs a request-serving script in Blender."""
-    return [sys.executable, str(script)] if command[0] == sys.executable else [*command, *_OPTIONS, str(script)]
+    if not _is_package(command):
+        return [*command, *_OPTIONS, str(script)]
+    if command[0] == sys.executable:
+        return [sys.executable, str(script)]
+    return [command[0], "-E", str(script)]  # PYTHONPATH names packages for another version of Python
 
 
 def _survey(command: Command) -> Any:

@@ -113,8 +113,7 @@ class SandboxPolicy(msgspec.Struct, frozen=True):
 def readable_paths() -> tuple[str, ...]:
     """The system's programs and libraries, this Python with its packages, and what the owner adds."""
     paths = [path for pattern in _SYSTEM.split() for path in sorted(glob.glob(pattern))]
-    prefixes = sys.prefix, sys.base_prefix, os.path.realpath(sys.base_prefix)
-    paths += [os.path.join(prefix, each) for prefix in prefixes for each in _OF_PYTHON]
+    paths += [os.path.join(sys.prefix, each) for each in _OF_PYTHON] + python_paths(sys.base_prefix)
     paths += [str(_package()), *(each for each in [site.getusersitepackages()] if each in sys.path)]
     paths += filter(os.path.isabs, os.environ.get(PATHS_VARIABLE, "").split(os.pathsep))
     found: list[str] = []
@@ -122,6 +121,12 @@ def readable_paths() -> tuple[str, ...]:
         if not is_within(path, found):
             found.append(path)
     return tuple(found)
+
+
+def python_paths(base_prefix: str) -> list[str]:
+    """What an interpreter needs of the folder in which it is installed."""
+    prefixes = dict.fromkeys((base_prefix, os.path.realpath(base_prefix)))
+    return list(filter(os.path.exists, (os.path.join(prefix, each) for prefix in prefixes for each in _OF_PYTHON)))
 
 
 def search_path(readable: tuple[str, ...]) -> str:

@@ -14,10 +14,11 @@ from meshwit.model.outsiders import LendingOffer
 from meshwit.peer.exec.dedicated.sandbox import Sandbox, find_sandbox
 from meshwit.peer.protocol.tasks import StepRefused, TaskResults, ToLeader, WorkerHeartbeat, WorkerProcessDied
 from meshwit.plugins.blender import installations
+from meshwit.plugins.blender.package_environment import find_environment
 from meshwit.requirements.allowed_functions import RUNS_CODE, SANDBOX
 from meshwit.requirements.installed_programs import FINDS_PROGRAMS
 from meshwit.system import SYSTEM
-from meshwit.system.sandbox.policy import SandboxLimits, is_within
+from meshwit.system.sandbox.policy import SandboxLimits, is_within, python_paths
 
 _USER_LISTS: Final = ("/etc/passwd", "/etc/group")
 _GPU_FEATURES: Final = ("eevee", "workbench")
@@ -37,7 +38,13 @@ def find_lent_software(home: Path, limits: SandboxLimits | None) -> LentSoftware
     readable = [each for each in sandbox.readable if each not in _USER_LISTS]
     private = [each.resolve() for each in (home, Path.home(), SYSTEM.cache_folder())]
     blenders = []
+    package = find_environment()
     for blender in installations.installed_blenders() if sandbox.tier else ():
+        if package is not None and blender.command[0] == package.python:
+            needed = [package.folder, *python_paths(package.base_prefix)]
+            if any(each.is_relative_to(Path(path).resolve()) for each in private for path in needed):
+                continue
+            readable += [path for path in needed if not is_within(path, readable)]
         program = Path(blender.command[0]).resolve()
         folder = program.parent.parent if program.parent.name == "MacOS" else program.parent
         data = "{}.{}/scripts".format(*blender.version)
