@@ -11,7 +11,7 @@ from typing import Any
 async def wait_shielded[T](work: Awaitable[T]) -> T:
     """Return the result of the work. A cancellation ends only the waiting.
 
-    With `asyncio.shield`, Python 3.14 would then log the work's error, even if another task handles it.
+    With `asyncio.shield`, Python would then log the work's error, even if another task handles it.
     """
     future = asyncio.ensure_future(work)
     if not future.done():

@@ -6,18 +6,18 @@ the name does not belong to this project.
 
 from typing import Final
 
-_MEDIA: Final = ("pillow>=11.1", "pillow-heif>=1", "av>=18", "openexr>=3.5")
+_MEDIA: Final = ("pillow>=13.1", "pillow-heif>=1.10", "av>=19.2", "openexr>=3.5")
 EXTRAS: Final = {
-    "matrices": ("scipy>=1.13",),
-    "tables": ("python-calamine>=0.4", "xlsxwriter>=3.2"),
-    "data": ("duckdb>=2.0.1", "pyarrow>=18"),
-    "documents": ("pypdfium2>=5", "lxml>=5", "selectolax>=1"),
-    "charts": ("matplotlib>=3.10.7",),
+    "matrices": ("scipy>=1.18",),
+    "tables": ("python-calamine>=0.12", "xlsxwriter>=3.3"),
+    "data": ("duckdb>=2.0.1", "pyarrow>=27"),
+    "documents": ("pypdfium2>=5.16", "lxml>=6.2", "selectolax>=1"),
+    "charts": ("matplotlib>=3.11",),
     "media": _MEDIA,
-    "render": ("mitsuba>=3.6", *_MEDIA),
+    "render": ("mitsuba>=3.10", *_MEDIA),
     "blender": ("blender-asset-tracer>=1.23,<2", *_MEDIA),
-    "router": ("async-upnp-client>=0.44",),
-    "editor": ("pygls>=2",),
+    "router": ("async-upnp-client>=0.49",),
+    "editor": ("pygls>=3",),
     "snakemake": ("snakemake>=9.27,<10",),
 }
 """As in `pyproject.toml`."""

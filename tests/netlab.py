@@ -6,7 +6,6 @@ machine's firewall does not meddle. All names carry the pid of the test's proces
 """
 
 import contextlib
-import ctypes
 import functools
 import itertools
 import os
@@ -353,8 +352,10 @@ def sweep() -> None:
 
 
 def _enter(namespace: int) -> None:
-    if ctypes.CDLL(None, use_errno=True).setns(namespace, 0):  # `os.setns` needs Python 3.12
-        raise LabError(f"setns failed: {os.strerror(ctypes.get_errno())}")
+    try:
+        os.setns(namespace)
+    except OSError as reason:
+        raise LabError(f"setns failed: {reason.strerror}") from None
 
 
 def _links(namespace: str) -> list[str]:

@@ -469,21 +469,6 @@ def test_descriptors_are_opened_in_one_place():
     assert found == set(MAY_OPEN_DESCRIPTORS)
 
 
-POSSESSIVE_GROUP = re.compile(r"(?<!\\)\)(?:[*+?]|\{[\d,]+\})\+")
-
-
-def test_no_pattern_repeats_a_group_possessively():
-    """Before 3.11.5, as in Debian 12, Python matches `(?:ab)*+` wrongly. Write the atomic group `(?>(?:ab)*)`."""
-    wrong = [
-        f"{name}:{node.lineno}"
-        for name, tree in read_trees().items()
-        for node in ast.walk(tree)
-        if isinstance(node, ast.Constant) and isinstance(node.value, str | bytes)
-        if POSSESSIVE_GROUP.search(node.value if isinstance(node.value, str) else node.value.decode("latin-1"))
-    ]
-    assert wrong == []
-
-
 # --- cores -------------------------------------------------------------------------------------------------------
 
 

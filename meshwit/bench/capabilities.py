@@ -5,7 +5,7 @@
     arch         x86_64, arm64 or the system's name  gpu.name     of the one with most memory
     cpu.cores    usable: quota, affinity             gpu.memory   bytes of that one
     memory       usable bytes: control groups        gpu.cuda     newest CUDA of the driver, "12.4"
-    python       3.11.7                              gpu.metal    macOS on arm64
+    python       3.14.7                              gpu.metal    macOS on arm64
     hostname     from the system                     gpu.opencl   an OpenCL loader is installed
 
 Without a GPU the strings and sizes of `gpu` are absent. `gpu.metal` and `gpu.opencl` are absent if not true, and do not

@@ -14,7 +14,7 @@ ALL_CORES: Final = 1 << 20
 def usable_cores() -> int:
     """The number of cores that this process can keep busy, at least 1.
 
-    The least of ``PYTHON_CPU_COUNT`` (as Python 3.13 reads it), the scheduler's affinity mask, and the CPU quota of
+    The least of ``PYTHON_CPU_COUNT`` (as Python reads it), the scheduler's affinity mask, and the CPU quota of
     every enclosing control group. A quota is rounded up: with the time of 1.5 cores, two workers finish sooner than
     one.
     """

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterable
 from functools import cache
 from importlib import metadata
+from typing import Final
 
 import msgspec
 from packaging import tags
@@ -21,8 +22,18 @@ from packaging.utils import canonicalize_name
 
 import meshwit
 from meshwit.environments.caller import package_folders
-from meshwit.environments.descriptions import THIS_PYTHON, CallerPython, PackagePin, PinnedPackages, PinQuery
+from meshwit.environments.descriptions import (
+    THIS_PYTHON,
+    BuildError,
+    CallerPython,
+    PackagePin,
+    PinnedPackages,
+    PinQuery,
+)
 from meshwit.environments.inventory import applicable_requirements, inventory_of
+
+OLDEST_MINOR: Final = 14
+"""As `requires-python` in `pyproject.toml`."""
 
 
 class EnvironmentRecipe(msgspec.Struct, frozen=True):
@@ -84,7 +95,11 @@ def peer_suffices(caller: CallerPython, needed: PinnedPackages) -> bool:
 def recipe_for(
     caller: CallerPython, needed: PinnedPackages, *, is_local: bool, has_gpu: bool = False
 ) -> EnvironmentRecipe | None:
-    """The recipe; None if it would equal the peer's environment. `is_local` if the caller is on this device."""
+    """The recipe; None if it would equal the peer's environment. `is_local` if the caller is on this device.
+
+    Raises:
+        BuildError: the script allows no Python on which meshwit runs.
+    """
     if not is_local:
         needed = msgspec.structs.replace(needed, pins=_choose_variant(needed.pins, has_gpu=has_gpu))
     recipe = _choose_packages(caller, needed, is_local=is_local)
@@ -125,12 +140,18 @@ def _choose_variant(pins: tuple[PackagePin, ...], *, has_gpu: bool) -> tuple[Pac
 
 def _choose_packages(caller: CallerPython, needed: PinnedPackages, *, is_local: bool) -> EnvironmentRecipe:
     if not _allows(caller, caller.version):  # its versions may not exist for another Python
+        allowed = f"{caller.declared.requires_python},>=3.{OLDEST_MINOR}"
+        if not any(_allows(caller, f"3.{minor}") for minor in range(OLDEST_MINOR, 50)):
+            raise BuildError(  # the worker process imports meshwit
+                f"the script needs Python {caller.declared.requires_python}, but meshwit needs 3.{OLDEST_MINOR} or "
+                "later: change `requires-python`, or run it as a command with `meshwit exec`"
+            )
         roots = [each.name for each in needed.pins if each.name in needed.roots and not each.is_private]
         declared = [
             str(each) for each in applicable_requirements(caller.declared.requirements, {}) if each.name != "meshwit"
         ]
         unpinned = tuple(sorted({*roots, *declared, *_runtime_requirements()}))
-        return EnvironmentRecipe(f"{caller.declared.requires_python},>=3.11", "", unpinned=unpinned)
+        return EnvironmentRecipe(allowed, "", unpinned=unpinned)
     if is_local:
         return EnvironmentRecipe(caller.executable, caller.version, caller.folders, (), needed.unpinned, needed.pins)
     if caller.version != THIS_PYTHON:

@@ -1,6 +1,5 @@
 """Locate the files within a value, and name them by position."""
 
-import gc
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
@@ -59,9 +58,6 @@ def are_plain(values: Iterable[Any]) -> bool:
 def _is_plain_table(values: Sequence[Any]) -> bool:
     """True for scalars, or for tuples or maps of scalars."""
     kinds = set(map(type, values))
-    if kinds == {dict} and len(values) > _SAMPLED_ROWS and sample_rows(values):
-        # Before Python 3.14, the collector does not track a dict of scalars, which spares a look at its values.
-        values = list(filter(gc.is_tracked, values))
     if kinds - {type(None)} in ({tuple}, {dict}):
         rows = filter(None, values)
         return are_plain(chain.from_iterable(map(dict.values, rows) if dict in kinds else rows))

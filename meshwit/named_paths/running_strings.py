@@ -22,7 +22,6 @@ from types import FrameType, FunctionType, ModuleType
 from typing import Any, Final
 
 from meshwit.blob import Blob
-from meshwit.files.python_sources import parse_strictly
 
 _CACHES: Final = frozenset({"__pycache__", "AppData", "Library", "site-packages", "dist-packages"})
 _VALUES_MAX: Final = 1000
@@ -178,7 +177,7 @@ def _file_of(module: object) -> str:
 def _path_literals(file: str) -> bytes:
     """The strings in a module's code that may be parts of paths, one per line."""
     try:
-        nodes = list(ast.walk(parse_strictly(Path(file).read_bytes())))
+        nodes = list(ast.walk(ast.parse(Path(file).read_bytes())))
     except OSError, SyntaxError, ValueError, RecursionError:
         return b""
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}

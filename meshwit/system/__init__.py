@@ -19,7 +19,7 @@ elif sys.platform == "darwin":
     from meshwit.system.macos import MacOS
 
     _current = MacOS
-elif hasattr(sys, "getandroidapilevel"):  # before Python 3.13, `sys.platform` is "linux" there
+elif hasattr(sys, "getandroidapilevel"):  # unlike `sys.platform`, tests can imitate it
     from meshwit.system.android import Android
 
     _current = Android

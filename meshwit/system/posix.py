@@ -39,7 +39,7 @@ class Posix(OperatingSystem):
     """A Unix system."""
 
     can_exec = can_poll_pipes = can_remove_open_files = can_bind_multicast_group = True
-    file_mapping_options = {"trackfd": False} if sys.version_info >= (3, 13) else {}
+    file_mapping_options = {"trackfd": False}
     posix_shells = ("bash", "sh")
     _stdout_symbol = "stdout"
     _ctype_mask = 1  # LC_CTYPE_MASK

@@ -56,7 +56,7 @@ class Windows(OperatingSystem):
     command_bytes_max = 32_000
 
     def version(self) -> str:
-        # Since Python 3.12, platform.version() queries WMI, which is slow.
+        # platform.version() queries WMI, which is slow.
         return ".".join(map(str, sys.getwindowsversion().platform_version))
 
     def cpu_model(self) -> str:

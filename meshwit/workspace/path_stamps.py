@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from meshwit.files.blob_store import file_hash
-from meshwit.files.python_sources import BYTECODE_FOLDER, parse_strictly
+from meshwit.files.python_sources import BYTECODE_FOLDER
 
 HASHED_BYTES_MAX: Final = 16 * 1024 * 1024
 """Larger files are compared by size and modification time, since a call may read only a part of them."""
@@ -60,7 +60,7 @@ def stamp_code(source: bytes) -> str:
     """Return the stamp of a module. Anything but valid source code counts with all its bytes."""
     try:
         with warnings.catch_warnings(action="ignore"):  # its import reports them
-            return hash_content(ast.dump(parse_strictly(source)).encode())
+            return hash_content(ast.dump(ast.parse(source)).encode())
     except SyntaxError, ValueError, RecursionError:
         return hash_content(source)
 

@@ -64,6 +64,16 @@ def versions(folder, *modules):
     return subprocess.check_output([folder / SYSTEM.venv_python, "-c", code], text=True).split()
 
 
+def test_no_worker_is_built_for_a_python_that_meshwit_does_not_run_on():
+    def choose(versions):
+        caller = msgspec.structs.replace(CALLER, declared=DeclaredNeeds((), versions))
+        return recipe_for(caller, Inventory([]).pin_packages((), (), {}), is_local=False)
+
+    assert choose(f"!={THIS_PYTHON}.*").python.endswith(">=3.14")
+    with pytest.raises(BuildError, match="requires-python"):
+        choose(">=3.11,<3.14")
+
+
 def test_dependencies_follow_target_platform(lab):
     install(lab.packages, "top", "1", "middle[fast]", "colours; os_name == 'other'", "removed", "meshwit", "? ?")
     install(lab.packages, "middle", "2", "top", "fast; extra == 'fast'", "unused; extra == 'docs'")

@@ -12,6 +12,7 @@ import pytest
 from PIL import Image
 
 from meshwit.bench.cores import ALL_CORES
+from meshwit.client.render.package_setup import set_up_blender
 from meshwit.lang.check.checker import compile_script
 from meshwit.model.outsiders import outsider_id
 from meshwit.peer.control.api import PeerError
@@ -251,9 +252,12 @@ def test_group_lending_terms_survive_restart(in_lab, monkeypatch):
 
 
 @pytest.mark.long
+@pytest.mark.also_in("bpy")
 @pytest.mark.parametrize("tier", ["bubblewrap", "landlock"])
 def test_blender_renders_the_same_pixels_and_runs_no_scripts(in_lab, monkeypatch, tmp_path, tier):
-    monkeypatch.setenv("MESHWIT_BLENDER", shutil.which("blender") or pytest.skip("needs Blender"))
+    blender = os.environ.get("MESHWIT_TEST_BLENDER") or shutil.which("blender") or pytest.skip("needs Blender")
+    monkeypatch.setenv("MESHWIT_BLENDER", blender)
+    set_up_blender()
     monkeypatch.setenv("MESHWIT_SANDBOX", tier)
     call_blender(
         None, "demo.build_demo_scene", path=str(tmp_path / "a.blend"), frames=2, width=32, height=18, samples=2

@@ -31,7 +31,7 @@ def device(tmp_path, monkeypatch):
     monkeypatch.setenv("MESHWIT_CACHE", str(tmp_path / "cache"))
     monkeypatch.setenv("UV_DEFAULT_INDEX", (tmp_path / "index").as_uri())
     monkeypatch.setenv("UV_PYTHON_DOWNLOADS", "never")
-    monkeypatch.setenv("PATH", os.pathsep.join([str(tmp_path), os.path.dirname(sys.executable)]))
+    monkeypatch.setenv("PATH", os.pathsep.join([str(tmp_path), os.path.dirname(sys._base_executable)]))
     publish(tmp_path / "index", "bpy", f"{VERSION}.0", code="raise ImportError('libX11.so.6')")
     installations._blenders.cache_clear()
     yield

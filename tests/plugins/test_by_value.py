@@ -65,8 +65,8 @@ sys.stdout.buffer.write(dumps_by_value(check))
 
 @pytest.mark.parametrize(
     ("minor", "source"),
-    [(12, TYPE_PARAMETERS), (14, DEFERRED_ANNOTATIONS), (15, LAZY_IMPORTS)],
-    ids=["3.12", "3.14", "3.15"],
+    [(14, TYPE_PARAMETERS), (14, DEFERRED_ANNOTATIONS), (15, LAZY_IMPORTS)],
+    ids=["type parameters", "deferred annotations", "lazy imports"],
 )
 def test_syntax_of_newer_pythons(minor, source):
     if sys.version_info < (3, minor):

@@ -1,4 +1,4 @@
-"""Tests meshwit as on another system. Needs root on Debian for x64, and for `windows` and `arm` also micromamba.
+"""Tests meshwit as on another system. Needs root on Debian for x64, and except for `android` also micromamba.
 
 Builds that system's Python, or reuses the one in `MESHWIT_TEST_SYSTEMS`. Then runs `scenarios.py` with it as a peer,
 for Windows also the files of `ACROSS_SYSTEMS`, and a part of the test suite with it as the interpreter.

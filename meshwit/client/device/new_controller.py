@@ -20,7 +20,7 @@ name = "@distribution@"
 version = "0.1.0"
 description = "The controller @controller@ for meshwit"
 readme = "README.md"
-requires-python = ">=3.11"
+requires-python = ">=3.14"
 dependencies = ["meshwit"]
 
 [project.optional-dependencies]

@@ -241,7 +241,7 @@ class Executor(ProcessPoolExecutor):
             iterables: the arguments, which may be futures. Unsized ones are read by the consuming thread.
             timeout: seconds to wait for any one result.
             chunksize: ignored; batch size adapts to task duration.
-            buffersize: a limit below `AHEAD_MAX`, as in the standard library since Python 3.14.
+            buffersize: a limit below `AHEAD_MAX`, as in the standard library.
             progress: show finished calls and time left, in terminals and notebooks.
         """
         if buffersize is not None and not isinstance(buffersize, int):
@@ -299,7 +299,7 @@ class Executor(ProcessPoolExecutor):
         self._dependent.close(self._streams.cancel, cancel=True)
 
     def terminate_workers(self) -> None:
-        """The same as `cancel`, under the name that the standard library has since Python 3.14."""
+        """The same as `cancel`, under the name that the standard library has."""
         self.cancel()
 
     kill_workers = terminate_workers

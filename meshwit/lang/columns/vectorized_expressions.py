@@ -36,7 +36,7 @@ _CALLS_PER_TURN: Final = 4096
 _OPERATION_ROWS_MIN: Final = 128
 """An operation is vectorized from this many rows on. Building fewer rows is faster than preparing it."""
 _AXES_MAX: Final = 31
-"""The limit of NumPy 1."""
+"""NumPy broadcasts at most 32."""
 _NUMBER_TYPES: Final = frozenset(("Object", "Int", "Long", "Double"))
 _ARITHMETIC: Final = {"+": operator.add, "-": operator.sub, "*": operator.mul, "/": operator.truediv}
 _COMPARISONS: Final = {

@@ -7,7 +7,7 @@ as fast as into a new file. A buffer that is already in a segment is forwarded b
 
 A new segment is filled by ``write``, never through a mapping, so that a full disk is an error and not a SIGBUS. Without
 room, `place_all` leaves the buffer to the pipe. It does the same with small buffers, for which a file and a mapping
-cost more than a copy. Before Python 3.13 a mapping holds a file descriptor, so the number of segments is limited too.
+cost more than a copy. On Windows a mapping holds a handle, so the number of segments is limited too.
 
 Files work on all systems; in ``/dev/shm`` they are memory. Safe for several threads.
 """

@@ -40,10 +40,7 @@ def warn_line_endings(text: str, pattern: re.Pattern[str]) -> None:
 
 
 def replacement_parts(replacement: str, pattern: re.Pattern[str]) -> list[str | int]:
-    """Parse a replacement into literals and group numbers. Raises ValueError with the error's position.
-
-    Up to 3.11, Python would reparse the replacement for each match.
-    """
+    """Parse a replacement into literals and group numbers. Raises ValueError with the error's position."""
     parts: list[str | int] = []
     end = 0
     for found in _REFERENCE.finditer(replacement):

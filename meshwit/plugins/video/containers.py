@@ -23,9 +23,7 @@ READABLE = "mov,matroska,avi,mpegts,mpeg,ogg,flv,mxf,dv,asf"
 def open_container(path: Path, formats: str = READABLE) -> Any:
     """Open a file of one of these formats for reading, whatever encoding its metadata has. Raises FFmpegError."""
     options = {"format_whitelist": formats, "protocol_whitelist": "file", **WITH_XMP}
-    # PyAV 19 always escapes invalid UTF-8, and has dropped the argument.
-    escaping: dict[str, Any] = {"metadata_errors": "surrogateescape"} if av.__version__.startswith("18.") else {}
     with warnings.catch_warnings():
         # Only MP4 has this option, but the format is unknown until the file is open.
         warnings.filterwarnings("ignore", r".* options: \{'export_xmp': '1'\}")
-        return av.open(str(path), "r", container_options=options, **escaping)
+        return av.open(str(path), "r", container_options=options)

@@ -15,7 +15,6 @@ from functools import lru_cache
 from types import ModuleType
 from typing import Final, NamedTuple
 
-from meshwit.files.python_sources import parse_strictly
 from meshwit.pycall.caller_state.main_imports import MAIN_IMPORTS, list_main_sources
 from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.pycall.pickling.package_versions import is_installed_module
@@ -121,7 +120,7 @@ def _follow_imports(facts: Mapping[str, _SourceFacts]) -> dict[str, frozenset[st
 @lru_cache(1024)
 def _analyze(source: str | bytes) -> _SourceFacts:
     try:
-        tree = parse_strictly(source if len(source) <= SOURCE_BYTES_MAX else "")
+        tree = ast.parse(source if len(source) <= SOURCE_BYTES_MAX else "")
         nodes = list(_walk_in_order(tree, is_in_function=False))
     except SyntaxError, ValueError, RecursionError:
         return _SourceFacts()

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.environments.caller import origin_of
-from meshwit.files.python_sources import parse_strictly
 from meshwit.pycall.caller_context import MainImport
 from meshwit.pycall.pickling.package_versions import is_installed_module
 
@@ -88,7 +87,7 @@ def _read_main(file: str) -> bytes:
 @lru_cache(4096)
 def _imports_in(source: str | bytes) -> tuple[tuple[str, bool], ...]:
     try:
-        tree = parse_strictly(source)
+        tree = ast.parse(source)
     except SyntaxError, ValueError, RecursionError:
         return ()
     nodes = list(ast.walk(tree))

@@ -38,7 +38,6 @@ def _list_data() -> list[str]:
 
 def _describe(root: str, scripts: list[tuple[str, str | None]]) -> dict[str, object]:
     loaded = [getattr(module, "__file__", None) for name, module in list(sys.modules.items()) if name != "__main__"]
-    _load(root, "meshwit.files.python_sources")
     _load(root, "meshwit.pycall.own_code")
     _load(root, "meshwit.pycall.interpreters.source_strings")
     reader = _load(root, "meshwit.pycall.interpreters.script_imports")

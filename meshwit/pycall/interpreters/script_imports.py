@@ -14,7 +14,6 @@ from collections.abc import Iterator
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 
-from meshwit.files.python_sources import parse_strictly
 from meshwit.pycall.interpreters.source_strings import find_commands, find_paths
 from meshwit.pycall.own_code import is_own_file
 
@@ -46,7 +45,7 @@ class ScriptImports:
         self._beside = str(script.absolute().parent)
         self._specs: dict[str, ModuleSpec | None] = {}
         try:
-            tree = parse_strictly(script.read_bytes() if source is None else source, str(script))
+            tree = ast.parse(script.read_bytes() if source is None else source, str(script))
         except SyntaxError as reason:
             raise ValueError(f"{script}, line {reason.lineno}: {reason.msg}") from None
         self._waiting = [(tree, "")]
@@ -100,7 +99,7 @@ class ScriptImports:
         if spec.origin and spec.origin.endswith(".py") and (file := Path(spec.origin)).is_file():
             self.files.append(file)
             try:
-                self._waiting.append((parse_strictly(file.read_bytes(), str(file)), package))
+                self._waiting.append((ast.parse(file.read_bytes(), str(file)), package))
             except SyntaxError:  # the script reports it if it imports this module
                 return
 

@@ -352,5 +352,5 @@ def _cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
 def _reduced_code(code: CodeType) -> tuple[Any, ...]:
     try:
         return marshal.loads, (marshal.dumps(code, _WITHOUT_REFERENCES),)
-    except ValueError:  # constants that this format lacks, such as slices since Python 3.14, are left to pickle
+    except ValueError:  # constants that this format lacks, such as slices, are left to pickle
         return methodcaller("replace", co_consts=code.co_consts), (code.replace(co_consts=()),)

@@ -8,7 +8,7 @@ import sys
 import typing
 from collections.abc import Callable
 from enum import EnumType
-from functools import cached_property, partial, singledispatchmethod, wraps
+from functools import partial, singledispatchmethod, wraps
 from types import MemberDescriptorType, resolve_bases
 from typing import Any, Final
 
@@ -45,7 +45,7 @@ def complete_class(
                     attributes.pop(name, None)
         if any(_has_own_hook(base) for base in kind.__mro__[1:]):
             body |= {name: value for name, value in attributes.items() if name[:2] != "__" and _is_literal(value)}
-    if sys.version_info >= (3, 14) and vars(kind).get("__annotate_func__"):
+    if vars(kind).get("__annotate_func__"):
         attributes["__annotations__"] = annotations_of(kind)
 
 
@@ -100,16 +100,12 @@ def _is_literal(value: object) -> bool:
     return all(type(each) in (str, bytes, int, float, bool, type(None)) for each in parts)
 
 
-def _reduce_cached_property(value: Any) -> tuple[Any, ...]:
-    return cached_property, (value.func,), {"attrname": value.attrname}  # without the lock of Python 3.11
-
-
 def _reduce_dispatching_method(value: Any) -> tuple[Any, ...]:
     return singledispatchmethod, (value.func,), {"dispatcher": value.dispatcher}
 
 
 def _reduce_forward_reference(value: Any) -> tuple[Any, ...]:
-    return type(value), (value.__forward_arg__,)  # without all the globals that it holds since Python 3.14
+    return type(value), (value.__forward_arg__,)  # without all the globals that it holds
 
 
 def _reduce_typing_object(value: Any) -> Any:
@@ -145,10 +141,9 @@ def _alias_value(alias: Any) -> Any:
 
 def class_reducers() -> dict[type, Callable[[Any], Any]]:
     """Return reducers for the descriptors and annotations that neither pickle nor cloudpickle can send."""
-    names = "NewType", "ParamSpec", "TypeVarTuple", "TypeAliasType"
+    kinds: tuple[Any, ...] = typing.NewType, typing.ParamSpec, typing.TypeVarTuple, typing.TypeAliasType
     return {
-        cached_property: _reduce_cached_property,
         singledispatchmethod: _reduce_dispatching_method,
         typing.ForwardRef: _reduce_forward_reference,
-        **{getattr(typing, name): _reduce_typing_object for name in names if hasattr(typing, name)},
+        **dict.fromkeys(kinds, _reduce_typing_object),
     }

@@ -8,8 +8,6 @@ import warnings
 from functools import cache, lru_cache
 from pathlib import Path
 
-from meshwit.files.python_sources import parse_strictly
-
 
 def list_main_sources() -> list[str | bytes]:
     """Return the notebook's cells so far, or the main source of any other caller."""
@@ -35,7 +33,7 @@ def parse_source(text: str | bytes) -> ast.Module:
     """Parse source; an empty tree if it is not valid Python."""
     try:
         with warnings.catch_warnings(action="ignore"):  # the caller has already seen them
-            return parse_strictly(text)
+            return ast.parse(text)
     except SyntaxError, ValueError:  # a C module, or a cell with an error
         return ast.Module([], [])
 

@@ -132,7 +132,7 @@ class FileAccesses:
                 raise ValueError("this device cannot hold it beside a name that differs only in case") from None
             if event in ("os.listdir", "os.scandir", "os.rmdir"):
                 mirror.fetch(Describe(listed=[name]))
-            elif event.startswith("pathlib."):  # newer Pythons match literal parts without an event
+            elif event.startswith("pathlib."):  # it matches literal parts without an event
                 pattern = ("**/" if event.endswith("rglob") else "") + os.fspath(arguments[1])
                 matched = posixpath.normpath(
                     posixpath.join(glob.escape(name), os.fsencode(pattern.replace(os.sep, "/")))

@@ -8,9 +8,9 @@
 set -euo pipefail
 
 SUITE=bookworm
-PYTHON_VERSION=3.11 # that of the suite
+PYTHON_VERSION=3.14 # from conda-forge, since that of the suite is too old for meshwit
 PACKAGES=linux-image-amd64,systemd-sysv,udev,libpam-systemd,dbus-user-session,polkitd,apparmor,openssh-server
-PACKAGES+=,iproute2,procps,e2fsprogs,python3-venv,samba,cifs-utils,xz-utils,quota,libatomic1
+PACKAGES+=,iproute2,procps,e2fsprogs,samba,cifs-utils,xz-utils,quota,libatomic1
 
 fail() { echo "build.sh: $*" >&2; exit 2; }
 step() { echo "build.sh: $*" >&2; }
@@ -54,9 +54,12 @@ configure() {
 install_meshwit() {
     local wheels=$root/opt/wheels pip=("$dir/tools/bin/pip" -q --disable-pip-version-check)
     [ -x "$dir/tools/bin/pip" ] || python3 -m venv "$dir/tools"
-    [ -x "$root/opt/meshwit/bin/pip" ] || inside python3 -m venv /opt/meshwit
+    [ -x "$root/opt/python/bin/python3" ] ||
+        micromamba create -q -y -p "$root/opt/python" --relocate-prefix /opt/python --always-copy \
+            --override-channels -c conda-forge "python=$PYTHON_VERSION" >/dev/null
+    [ -x "$root/opt/meshwit/bin/pip" ] || inside /opt/python/bin/python3 -m venv /opt/meshwit
     rm -rf "$wheels"
-    "${pip[@]}" wheel --no-deps -w "$wheels" "$checkout"
+    "${pip[@]}" wheel --no-deps --ignore-requires-python -w "$wheels" "$checkout"
     local wheel=("$wheels"/meshwit-*.whl)
     "${pip[@]}" download --only-binary :all: --python-version "$PYTHON_VERSION" -d "$wheels" "${wheel[0]}[render]"
     inside /opt/meshwit/bin/pip -qq uninstall -y meshwit
@@ -70,6 +73,7 @@ for tool in mmdebstrap qemu-system-x86_64 ssh mkfs.ext4 ffmpeg; do
     command -v $tool >/dev/null ||
         fail "$tool is missing: apt install mmdebstrap qemu-system-x86 openssh-client e2fsprogs ffmpeg"
 done
+command -v micromamba >/dev/null || fail "micromamba is missing"
 mkdir -p "$1"
 dir=$(realpath "$1")
 root=$dir/root

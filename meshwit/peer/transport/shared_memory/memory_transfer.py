@@ -52,8 +52,7 @@ class MemoryTransferSettings(msgspec.Struct, frozen=True):
         bytes_min: shorter buffers go over the link, which is cheaper for them.
         out_count_max: segments of this peer, for all readers. Too low: the link carries more than necessary.
         out_bytes_max: the same in bytes.
-        held_count_max: mapped segments of others; further ones are copied. Before Python 3.13 each takes a file
-            descriptor.
+        held_count_max: mapped segments of others; further ones are copied.
         held_bytes_max: the same in bytes.
         peers_max: peers with which this one shares memory.
     """

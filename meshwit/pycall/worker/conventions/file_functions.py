@@ -1,7 +1,6 @@
 """Makes Python's file functions find the file that a path means to the caller, and list folders in its order."""
 
 import errno
-import glob
 import inspect
 import os
 import sys
@@ -139,8 +138,6 @@ def order_listings(
 
     replace(os, "listdir", lambda original: partial(list_folder, order_names, original))
     replace(os, "scandir", lambda original: partial(list_folder, order_entries, original))
-    if sys.version_info[:2] == (3, 13):  # it has stored the original for `Path.glob`
-        vars(glob)["_StringGlobber"].scandir = staticmethod(os.scandir)
 
 
 def _is_bytes(path: Any) -> bool:

@@ -60,8 +60,7 @@ def install(folder: str) -> None:
     for name in ("__eq__", "__lt__", "__le__", "__gt__", "__ge__"):
         setattr(_DevicePath, name, compare(name, getattr(_DevicePath, name)))
     for name in ("match", "full_match"):
-        if hasattr(_DevicePath, name):
-            setattr(_DevicePath, name, match(name, getattr(_DevicePath, name)))
+        setattr(_DevicePath, name, match(name, getattr(_DevicePath, name)))
     _DevicePath.__hash__, _DevicePath.__str__ = hash_path, _spell
     _adapt_anchors()
     _adapt_pure_path()
@@ -155,6 +154,6 @@ def _adapt_methods() -> None:
         parser = copy_module(posixpath)
         vars(parser).update(splitroot=_split_root, join=_join)
         _DevicePath.__reduce__ = _reduce_joined
-        setattr(_DevicePath, "parser" if hasattr(_DevicePath, "parser") else "_flavour", parser)
+        _DevicePath.parser = parser
     _DevicePath.__init__ = accept_backslashes
     _DevicePath.glob, _DevicePath.rglob = search(_DevicePath.glob), search(_DevicePath.rglob)

@@ -129,7 +129,7 @@ def install() -> None:
     vars(fnmatch)["os"] = SimpleNamespace(path=CALLER_PATHS)  # its `normcase` decides whether patterns ignore case
     vars(os)["path"] = sys.modules["os.path"] = paths
     os.__class__ = _SeparatorModule
-    for names in (vars(os), vars(paths)):  # in a loop, Python 3.14 would prefer these to the properties
+    for names in (vars(os), vars(paths)):  # in a loop, Python would prefer these to the properties
         del names["sep"], names["altsep"]
 
 
