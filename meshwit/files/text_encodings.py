@@ -28,9 +28,12 @@ _MARKS = (
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 _HEAD_BYTES: Final = 4096
-_CONFIDENCE_MIN: Final = 0.055
-"""Below this, windows-1252 is preferred to the guess. A lower value garbles more Western tables of a few rows, and a
-higher one garbles Czech and Japanese tables of twenty."""
+_WESTERN: Final = "windows-1252"
+_TURKISH: Final = "windows-1254"
+_ICELANDIC_LETTERS: Final = frozenset("ÐÝÞðýþ".encode("latin-1"))
+_LEAD_MIN: Final = 0.05
+"""A guess needs this much more confidence than windows-1252. A lower value garbles Western tables of a few rows, and a
+higher one garbles Czech tables of twenty."""
 _SAMPLED_PIECES: Final = 256
 # Multi-byte encodings continue a character with bytes from `@` upwards, so these patterns split none.
 _PIECE: Final = lazy_pattern(rb"(?s).{1,256}[@-\xff]{0,4096}")
@@ -110,10 +113,9 @@ def _decode_by_guess(data: bytes, what: str) -> str:
     else:
         with contextlib.suppress(UnicodeDecodeError):
             return data.decode()
-        guess, confidence = _detect(_sample_words(data))
-        first, second = "windows-1252", guess or "windows-1252"
-        if confidence >= _CONFIDENCE_MIN:
-            first, second = second, first
+        if mixed := _decode_mixed(data, _WESTERN, what):
+            return mixed
+        first, second = _rank_encodings(_sample_words(data))
     try:
         text, used = data.decode(first), first
     except UnicodeDecodeError:  # the detector has seen only a sample
@@ -122,17 +124,32 @@ def _decode_by_guess(data: bytes, what: str) -> str:
     return text
 
 
+def _rank_encodings(sample: bytes) -> tuple[str, str]:
+    """The likeliest encoding of a text that is not Unicode, and the one to use if that cannot decode it."""
+    confidences = _detect(sample)
+    guess, western = next(iter(confidences)) or _WESTERN, confidences.get(_WESTERN, 0.0)
+    if confidences.get(guess, 0.0) - western >= _LEAD_MIN:
+        return guess, _WESTERN
+    # These two differ only where one has Icelandic letters. The detector gives a tie to that far rarer language.
+    if guess == _WESTERN and confidences.get(_TURKISH) == western and not _ICELANDIC_LETTERS.isdisjoint(sample):
+        return _TURKISH, _WESTERN
+    return _WESTERN, guess
+
+
 def _guess_wide(data: bytes) -> str:
     """The kind of UTF-16 or UTF-32 of a text without a mark, or nothing. Its NULs would pass as valid UTF-8."""
     head = data[:_HEAD_BYTES]
-    guess = _detect(head)[0] if b"\0" in head else ""
+    guess = next(iter(_detect(head))) if b"\0" in head else ""
     return guess if guess.startswith(("utf-16", "utf-32")) else ""
 
 
-def _detect(sample: bytes) -> tuple[str, float]:
-    """The likeliest encoding, which is empty for binary data, and the confidence in it."""
-    found = chardet.detect(sample, prefer_superset=True, encoding_era=chardet.EncodingEra.MODERN_WEB)
-    return (found["encoding"] or "").lower(), found["confidence"]
+def _detect(sample: bytes) -> dict[str, float]:
+    """The confidence in each encoding, the likeliest first. The empty name stands for binary data."""
+    era = chardet.EncodingEra.MODERN_WEB
+    confidences: dict[str, float] = {}
+    for found in chardet.detect_all(sample, ignore_threshold=True, prefer_superset=True, encoding_era=era):
+        confidences.setdefault((found["encoding"] or "").lower(), found["confidence"])
+    return confidences
 
 
 def _sample_words(data: bytes) -> bytes:

@@ -24,6 +24,8 @@ NAMES = {
     "nordic": ("cp1252", "Jørgen, Göteborg, Håkon, Næstved, Umeå, Hämeenlinna, Sjöberg, Ålesund, Bergen, Mäkinen"),
     "symbols": ("cp1252", "Tea £3, Room 21°C, Fee 5 €, Cake £4, Oven 180°, Tip €2"),
     "turkish": ("cp1254", "Ayşe, Yıldırım, Şanlıurfa, Gökhan, Tekirdağ, Aslı, Kırşehir, Erdoğan, İsmail, Çorum"),
+    "few turkish letters": ("cp1254", "Ayşe, Yılmaz, Çağlar, Şahin, Öztürk, Muğla, Ankara, Doğan, Gül"),
+    "icelandic": ("cp1252", "Þórður, Guðný, Akureyri, Ísafjörður, Sigríður, Ýr, Selfoss, Egilsstaðir"),
     "japanese": ("shift_jis", "高橋, 横浜, 伊藤, 名古屋, 渡辺, 札幌, 中村, ひろし, 福岡, 小林"),
     "utf-16-le": ("utf-16-le", "Dvořák, Иванов, Ayşe, 高橋"),
     "utf-16-be": ("utf-16-be", "Smith, Jones"),
@@ -69,6 +71,14 @@ def test_twenty_rows_read_right_and_the_guess_is_named(runner, language, layout)
 @pytest.mark.parametrize("language", WESTERN)
 def test_short_and_long_western_tables(runner, language, count):
     names, text = make_table(language, count)
+    assert read_names(runner, text.encode("cp1252")) == (names, ["cp1252"])
+
+
+@pytest.mark.parametrize(
+    "names", [["Bodø"], ["Nîmes"], ["Málaga", "Ibáñez"], ["Évora", "Simões"], ["Niccolò", "Città"]]
+)
+def test_few_letters_that_fit_other_languages_stay_western(runner, names):
+    text = "id,Name,status\n" + "".join(f"1,{name},open\n" for name in names)
     assert read_names(runner, text.encode("cp1252")) == (names, ["cp1252"])
 
 

@@ -356,11 +356,7 @@ def test_mixed_encodings_keep_all_characters(runner, capsys):
     """A colleague's rows were added to it by another program."""
     one, other = "Stadt;N\nKöln;1\nFürth;2\n", "Gößweinstein;3\n"
     (runner.root / "t.csv").write_bytes(one.encode() + other.encode("windows-1252"))
-    assert [row["Stadt"] for row in runner("Table.Read", "t.csv", encoding="utf-8, windows-1252")] == [
-        "Köln",
-        "Fürth",
-        "Gößweinstein",
-    ]
+    assert [row["Stadt"] for row in runner("Table.Read", "t.csv")] == ["Köln", "Fürth", "Gößweinstein"]
     assert "t.csv, line 4" in capsys.readouterr().out
     (runner.root / "t.csv").write_bytes("Stadt;N\nCAFÉ®;1\nKöln;2\nFürth;3\n".encode("windows-1252"))
     assert runner("Table.Read", "t.csv")[0] == {"Stadt": "CAFÉ®", "N": 1}, "two letters that look like one of UTF-8"

@@ -47,6 +47,8 @@ def install(options: Options = None, dry_run: DryRun = False, as_json: AsJson = 
         if not dry_run:
             set_up_blender()  # here, the user sees its progress
         previous = None if dry_run else find_previous_peer(home)
+        if previous is not None:
+            previous.check_protocol()  # the handover relies on its locks and answers
         reached = list_reached(previous)
         done = install_service(made, dry_run=dry_run)
         if previous is not None:

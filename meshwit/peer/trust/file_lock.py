@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 from meshwit.lazy import lazy_module
 from meshwit.peer.trust.errors import TrustError
-from meshwit.system import SYSTEM
 from meshwit.system.disks.descriptors import open_descriptor
 
 if TYPE_CHECKING:
@@ -39,9 +38,7 @@ class FileLock:
             hint = "set MESHWIT_HOME to another folder" if protected else "does it belong to another user?"
             raise TrustError(f"{path} cannot be opened ({error.strerror})", hint) from error
         try:
-            # On Windows the two calls lock different bytes. A peer that has run since before an upgrade holds only the
-            # second, and must not share its profile.
-            if filelock.lock_descriptor(handle, blocking=False) and SYSTEM.try_lock(handle):
+            if filelock.lock_descriptor(handle, blocking=False):
                 return cls(handle)
         except OSError as error:
             os.close(handle)
