@@ -40,6 +40,7 @@ import meshwit
 from meshwit import events
 
 BOOK = Path(__file__).parent / "book"
+CHAPTERS_WITH_WORKERS = frozenset({"31", "37", "39", "41", "42", "43"})
 TITLE = re.compile(r"^~--- (?P<title>.+) ---~$", re.MULTILINE)
 EXPECTATION = re.compile(r"~\s*(?P<kind>[a-z]+)(?:[ ]+(?P<name>\w+))?\s*:\s*(?P<text>[^~\n]*?)\s*~")
 NAMED_KINDS = frozenset({"var"})
@@ -209,6 +210,11 @@ def check_outcome(example: Example, outcome: Any) -> None:
         assert same(outcome.returned, returned.value), f"returned {outcome.returned!r}, not {returned.text}"
 
 
+def uses_workers(example: Example) -> bool:
+    """True if the example may start a worker process."""
+    return "Grid." in example.text or example.chapter[:2] in CHAPTERS_WITH_WORKERS
+
+
 @pytest.fixture(scope="module")
 def session() -> Iterator[meshwit.Session]:
     with meshwit.Session() as made:
@@ -217,7 +223,7 @@ def session() -> Iterator[meshwit.Session]:
 
 @pytest.mark.parametrize(
     "example",
-    [pytest.param(each, marks=pytest.mark.processes if "Grid." in each.text else ()) for each in read_book()],
+    [pytest.param(each, marks=pytest.mark.processes if uses_workers(each) else ()) for each in read_book()],
     ids=str,
 )
 def test_example(example: Example, session: meshwit.Session) -> None:

@@ -30,7 +30,7 @@ def test_saving_is_one_step_except_in_the_records_of_older_releases(body):
     assert [type(request) for request in start(script, object)] == [StepCommand]
     older = script.with_file_tasks(True, prepared_writes=False)
     assert [type(request) for request in start(older, object)].count(CallCommand) == 2
-    assert "older" in start(older, Diagnostic)[0].message
+    assert start(older, Diagnostic)[0].code == "WIT907"
 
 
 @pytest.mark.parametrize(

@@ -17,6 +17,7 @@ RECORDING_PYTHON = (3, 15)
 """It recorded the releases up to 0.1.2, whose pickles of scripts contain bytecode."""
 
 
+@pytest.mark.processes
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("release", releases(), ids=lambda release: release.name)
 def test_released_pickles_load(release: Release, tmp_path: Path) -> None:

@@ -7,6 +7,7 @@ import pytest
 from tests.released.releases import SURFACES, TODAY, latest_release, surface_of
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("name", SURFACES)
 def test_released_surface_is_preserved(name: str) -> None:
     release = latest_release()
