@@ -3,6 +3,7 @@
 import importlib
 import os
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from meshwit.peer.exec import task_loader
 from meshwit.plugins import Context, Controller, String, activity
 from meshwit.plugins.registry import Registry
 from meshwit.plugins.variables import Variables
+from meshwit.pycall.folder_queries import locate
 
 
 class Folders(Controller):
@@ -73,6 +75,7 @@ def test_version_check_ignores_earlier_controllers(program_of, tmp_path, monkeyp
         "calls": b"",
         "initializer": b"",
         "tenant": "a program",
+        "temporary_identity": locate(tempfile.gettempdir()).identity,
         "packages": {"gauges": "1.2", "ruler": "1.0"},
     }
 
