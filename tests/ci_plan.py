@@ -1,8 +1,9 @@
 """Decides what a run of `.ci/run` includes: `python -m tests.ci_plan` prints it as shell variables.
 
 CI has only a fresh clone, so `.ci/passed.toml` holds the last commit that passed and the share that is due. Only a
-whole passing run advances that file, with `python -m tests.ci_plan passed COMMIT SHARE`. So a share that fails stays
-due, whatever is edited. This module needs no library, because it runs before the installations.
+whole passing run advances that file, with `python -m tests.ci_plan passed COMMIT SHARE`. So no edit escapes a share
+that fails; only `DAYS_PER_SHARE` without a record do. This module needs no library, because it runs before the
+installations.
 """
 
 import shlex

@@ -2,7 +2,9 @@
 
 import os
 import sys
+import time
 from pathlib import Path
+from typing import Final
 
 from packaging.version import InvalidVersion, Version
 
@@ -10,6 +12,9 @@ from meshwit.updates.messages import OfferedBuild, UpdateAnswer, UpdateOffer, Up
 from meshwit.updates.own_wheel import OwnWheel, is_checkout, own_wheel
 from meshwit.updates.staging import TRIAL_VARIABLE, StagingFolder
 from meshwit.version import PROTOCOL, __version__
+
+SENDER_GONE_S: Final = 30.0
+"""Silence after which another sender may begin. Without it, two would discard each other's data for ever."""
 
 
 class UpdateReceiver:
@@ -23,6 +28,7 @@ class UpdateReceiver:
         self.staged: OfferedBuild | None = None
         self._folder = StagingFolder(peer)
         self._arriving: OfferedBuild | None = None
+        self._offered_at = 0.0
         self._wheel = bytearray()
 
     def answer(self, offer: UpdateOffer) -> UpdateAnswer:
@@ -39,9 +45,12 @@ class UpdateReceiver:
         if self.staged is not None or os.environ.get(TRIAL_VARIABLE):
             return UpdateAnswer(UpdateState.WAITING)
         if build != self._arriving:
+            if self._arriving is not None and time.monotonic() - self._offered_at < SENDER_GONE_S:
+                return UpdateAnswer(UpdateState.REFUSED, "is receiving another update: try again in a minute")
             if final := self._judge(build):
                 return final
             self._arriving, self._wheel = build, bytearray()
+        self._offered_at = time.monotonic()
         if offer.offset == len(self._wheel):
             self._wheel += offer.data[: build.size - len(self._wheel)]
         if len(self._wheel) < build.size:

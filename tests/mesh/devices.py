@@ -21,6 +21,7 @@ from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.transport.shared_memory.memory_transfer import VARIABLE
+from meshwit.version import PROTOCOL
 from tests.accounts import ROOT as ROOT
 from tests.accounts import ordinary_account
 from tests.netlab import Host, Netlab, require_netlab
@@ -142,8 +143,9 @@ class Device:
     def get(self, route: str) -> list[dict[str, Any]]:
         """A list from the control API of its peer; empty while none answers. Far cheaper to poll than a command."""
         for folder, runtime in runtime_file.list_running(self.home):
+            client = ControlClient(folder, msgspec.structs.replace(runtime, protocol=PROTOCOL))  # also for a release
             with self.host.entered(), contextlib.suppress(PeerError):
-                return msgspec.json.decode(msgspec.json.encode(getattr(ControlClient(folder, runtime), route)()))
+                return msgspec.json.decode(msgspec.json.encode(getattr(client, route)()))
         return []
 
     def peers(self) -> dict[str, dict[str, Any]]:

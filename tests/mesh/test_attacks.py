@@ -42,6 +42,7 @@ from meshwit.peer.trust.join_tokens import make_token, read_token
 from meshwit.peer.trust.keys import DeviceKey
 from meshwit.peer.trust.membership import MeshSecret
 from meshwit.peer.trust.profile_store import read_membership
+from meshwit.version import PROTOCOL
 from tests.mesh.attack_harness import (
     ELSEWHERE,
     GET_MESH,
@@ -496,7 +497,7 @@ def test_attack_any_datagrams(loopback):
         async with udp(ada) as transport:
             for length in (0, 1, 40, 57, 58, 300, 1400, 1401, 9000):
                 transport.sendto(chance.randbytes(length))
-                transport.sendto(b"\x01" + chance.randbytes(length))
+                transport.sendto(bytes([PROTOCOL]) + chance.randbytes(length))
             await until(lambda: rejected.total() >= 16, "they are refused")
         assert {"short", "long"} <= set(rejected)
 

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import zipfile
+from concurrent.futures import ThreadPoolExecutor
 from io import BytesIO
 from pathlib import Path
 
@@ -83,7 +84,10 @@ def test_update_during_job_and_rollback(tmp_path, monkeypatch):
         shell.finish(job)
         shell("sort -n *.log | diff - ../all")
         here.write_text(good + "raise RuntimeError('broken on purpose')\n")
-        done = first.run("update", patience_s=600)
+        with ThreadPoolExecutor() as pool:  # two senders at once must both come to an end
+            runs = list(pool.map(lambda _: first.run("update", patience_s=600), range(2)))
+        assert [each.returncode for each in runs] == [1, 1]
+        done = max(runs, key=lambda each: "rolled back" in each.stderr)
         assert done.returncode == 1 and "rolled back" in done.stderr and "on purpose" in done.stderr, done.stderr
         assert there.read_text() == good and second.peer.poll() is None and find_installed(second, PLUGIN)
         wait_until_all_know([first, second])

@@ -6,6 +6,7 @@ import pytest
 
 from meshwit.gossip.members import MemberState
 from meshwit.peer.transport.frames import Channel
+from meshwit.version import PROTOCOL
 from simulations.engine import Simulation
 from simulations.jobs.faults import Faults
 from simulations.jobs.mesh import JobsMesh
@@ -151,7 +152,7 @@ def test_duplicate_and_malformed_datagrams_are_dropped(lab):
     network = lab.mesh.network
     network.conditions = msgspec.structs.replace(network.conditions, duplication=0.5, reordering=0.5)
     network.send(lab.devices[3].host, lab.devices[0].host, b"\x93\x01\x02")
-    network.send(lab.devices[3].host, lab.devices[0].host, b"\x01" * 200)
+    network.send(lab.devices[3].host, lab.devices[0].host, bytes([PROTOCOL]) * 200)
     lab.pass_by(10.0)
     rejected = lab.peer(0).contact.datagrams.rejected
     assert rejected["replay"] > 0

@@ -111,8 +111,11 @@ def _find_journals(job: str) -> list[FolderJournal]:
 
 def _describe_pending(job: str) -> list[str]:
     """Ask the running peers, if there are any, whether the job will change further files."""
+    running, unusable = find_all()
+    if unusable:
+        return [f"the job may not have ended, but {unusable[0].error.message}; {unusable[0].error.hint}"]
     with contextlib.suppress(PeerError):
-        for peer in find_all()[0]:
+        for peer in running:
             for view in peer.client.jobs_like(job):
                 if view.state in UNFINISHED and not (view.program and view.state not in RUNS):
                     return [f"the job has not ended; run `meshwit cancel {job}`, and then this command again"]

@@ -19,7 +19,7 @@ from meshwit.peer.control.api import MeshEvent, PeerError
 from meshwit.peer.control.peer_options import JoinPrompt, MakePeer, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import home_folder, own_folder
 from meshwit.system import SYSTEM
-from meshwit.updates.staging import DUE_VARIABLE
+from meshwit.updates.staging import DUE_VARIABLE, TRIAL_VARIABLE
 
 REDRAW_AFTER_S: Final = 2.0
 """Seconds between redraws for loads alone. They change all the time, and an idle peer must not be busy drawing them."""
@@ -72,9 +72,10 @@ async def _run(
     def up(running: RunnablePeer) -> None:
         ready()
         if folder := own_folder(home_folder(options.home)):
-            for cluster in cluster_folders(folder):
-                with contextlib.suppress(OSError):
-                    cluster.start_supervisor()
+            if not os.environ.get(TRIAL_VARIABLE):  # a supervisor would outlive a rollback
+                for cluster in cluster_folders(folder):
+                    with contextlib.suppress(OSError):
+                        cluster.start_supervisor()
             logs.append(JsonLog(folder))
             logs[0].begin()
             showing.append(asyncio.create_task(_follow(running, logs[0].event)))

@@ -16,7 +16,7 @@ from meshwit.client.builds.compiler_arguments import parse_compilation
 from meshwit.client.builds.preprocessed_build import PreprocessedBuild
 from meshwit.client.builds.recipes import BuildStep
 from meshwit.client.builds.view_build import ViewBuild
-from meshwit.client.connection.control_client import first_peer
+from meshwit.client.connection.control_client import OtherVersionError, first_peer
 from meshwit.client.connection.peer_files import keep_if_same_files
 from meshwit.client.each.run_streams import Placement, RunStreams
 from meshwit.client.launching.invocation import LaunchedInvocation, LauncherThreads
@@ -53,7 +53,13 @@ class BuildServer:
         if os.isatty(invocation.streams[2]) and _has_colors(invocation):
             command = [command[0], "-fdiagnostics-color", *command[1:]]
         with contextlib.suppress(Exception), open(os.devnull, "rb") as nothing:  # the launcher then compiles
-            if isinstance(build := self._find_build(invocation.folder), PreprocessedBuild):
+            try:
+                build = self._find_build(invocation.folder)
+            except OtherVersionError as error:
+                warning = f"meshwit-cc: compiling here, because {error.message}; {error.hint}\n"
+                os.write(invocation.streams[2], warning.encode())
+                raise
+            if isinstance(build, PreprocessedBuild):
                 build.compile(command, invocation)
             else:
                 source = parse_compilation(command).source

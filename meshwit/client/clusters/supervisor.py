@@ -19,7 +19,7 @@ from meshwit.client.clusters.cluster_files import ClusterFolder, ClusterSettings
 from meshwit.client.clusters.launchers import LAUNCHERS, Launcher
 from meshwit.client.clusters.peer_script import UNUSED, WORKED, PeerOrder, peer_script
 from meshwit.client.clusters.scaling import CONNECTED, QUEUED_S_MAX, Scaling
-from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.connection.control_client import ControlClient, OtherVersionError
 from meshwit.events import FOR_CLUSTER
 from meshwit.model.display_text import one_line
 from meshwit.model.job_options import limited_guest
@@ -39,7 +39,11 @@ _ONLINE: Final = ("alive", "suspect")
 
 
 class Supervisor:
-    """Performs the decisions of `Scaling`."""
+    """Performs the decisions of `Scaling`.
+
+    Attributes:
+        is_outdated: it has ended because its peer was updated to another protocol.
+    """
 
     def __init__(self, folder: ClusterFolder, settings: ClusterSettings) -> None:
         self._folder, self._settings, self._status = folder, settings, folder.status()
@@ -47,16 +51,23 @@ class Supervisor:
         self._launcher: Launcher | None = None
         self._polled_at = -math.inf
         self._saved = b""
+        self.is_outdated = False
 
     def run(self) -> bool:
         """Supervise until the cluster is removed or the peer stops. False if peers may remain on the cluster."""
         self._withdraw(list(self._status.peers))  # those of a supervisor that was killed
-        answered_at = time.monotonic()
+        answered_at, has_worked = time.monotonic(), False
         with contextlib.suppress(KeyboardInterrupt):
             while not self._folder.removal.exists() and time.monotonic() - answered_at < PEER_GONE_S:
-                with contextlib.suppress(PeerError):
+                try:
                     self._run_round(self._client())
-                    answered_at = time.monotonic()
+                except OtherVersionError:
+                    self.is_outdated = has_worked
+                    break
+                except PeerError:
+                    pass  # it may be restarting
+                else:
+                    answered_at, has_worked = time.monotonic(), True
                 time.sleep(TURN_S)
         if self._folder.removal.exists():
             self._folder.offer(None)
@@ -172,8 +183,11 @@ def main() -> None:
     folder = ClusterFolder(Path(sys.argv[1]))
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if (settings := folder.settings()) and (lock := FileLock.take(folder.lock)):
-        is_clean = Supervisor(folder, settings).run()
+        supervisor = Supervisor(folder, settings)
+        is_clean = supervisor.run()
         lock.release()
+        if supervisor.is_outdated:
+            folder.start_supervisor()  # the one that the new peer started has found the lock taken
         sys.exit(not is_clean)
 
 

@@ -14,6 +14,7 @@ from wire_mesh import key, run
 from meshwit.peer.transport import sockets
 from meshwit.peer.transport.datagrams import DatagramKind, Datagrams
 from meshwit.system.windows import Windows
+from meshwit.version import PROTOCOL
 from tests.portability import IS_WINDOWS
 
 A, B = key("a").id, key("b").id
@@ -117,7 +118,7 @@ def test_attack_flood_of_forgeries_is_dropped_unread():
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as raw:
                 for _ in range(10):
                     for _ in range(60):
-                        raw.sendto(b"\x01" + os.urandom(99), there)
+                        raw.sendto(bytes([PROTOCOL]) + os.urandom(99), there)
                     await asyncio.sleep(0.001)
             await other.until(lambda: other.datagrams.rejected["flood"] > 100)
 

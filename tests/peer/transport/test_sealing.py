@@ -9,6 +9,7 @@ from wire_mesh import key
 
 from meshwit.peer.transport import datagram_encryption
 from meshwit.peer.transport.datagram_encryption import PAYLOAD_BYTES_MAX, WINDOW, Opened, Rejected, Sealer
+from meshwit.version import PROTOCOL
 
 A, B, C = key("a").id, key("b").id, key("c").id
 
@@ -128,7 +129,7 @@ def test_fuzz_attack_any_changed_byte(at, change):
 @given(st.binary(max_size=1500))
 def test_fuzz_any_bytes_are_rejected_without_raising(datagram):
     assert isinstance(sealer(B).open(datagram), Rejected)
-    assert isinstance(sealer(B).open(b"\x01" + NEW.id + datagram), Rejected)
+    assert isinstance(sealer(B).open(bytes([PROTOCOL]) + NEW.id + datagram), Rejected)
 
 
 def test_a_forgery_does_not_move_the_window():
@@ -149,3 +150,8 @@ def test_memory_is_bounded(monkeypatch):
         other.open(sealer(key(f"sender {n}").id).seal(1, b"x"))
     assert len(other._windows) == 4
     assert len(other._ciphers) == 4
+
+
+def test_datagram_of_another_protocol_is_rejected():
+    datagram = sealer(A).seal(1, b"gossip")
+    assert sealer(B).open(bytes([PROTOCOL + 1]) + datagram[1:]) == Rejected("protocol")
