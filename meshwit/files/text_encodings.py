@@ -64,7 +64,8 @@ def decode_text(data: bytes, encoding: str, what: str) -> str:
             return data.decode(marked)
         except UnicodeDecodeError as reason:
             place = _describe_place(data, reason, marked)
-            raise ValueError(f"{what} is damaged: its byte order mark says {marked}, which has no {place}") from None
+            problem = f"its byte order mark says {marked}, which has no {place}"
+            raise ValueError(f"{what} is not {'valid' if AUTO in kinds else encoding} text: {problem}") from None
     if kinds[0] == "utf-8" and (wide := _guess_wide(data)):
         raise ValueError(
             f'{what} is not {names[0]} text but {wide[:6].upper()} without a byte order mark: use the encoding "{wide}"'

@@ -128,7 +128,7 @@ class Windows(OperatingSystem):
         for number in (signal.SIGINT, signal.SIGBREAK):
             signal.signal(number, lambda _number, _frame: None)  # the console sends them to the child too
         # Without flags, the child shares this console.
-        options = self.python_options(os.environ) | {"creationflags": 0}
+        options: dict[str, Any] = self.python_options(os.environ) | {"creationflags": 0}
         os._exit(subprocess.call(command, **options))
 
     def end_group(self, pid: int, *, force: bool) -> None:

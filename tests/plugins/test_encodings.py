@@ -109,6 +109,7 @@ def test_a_stated_encoding_is_not_questioned(runner):
     assert not warnings
 
 
+@pytest.mark.processes
 def test_utf_8_does_not_load_the_detector():
     code = (
         "import sys; from meshwit.files.text_encodings import decode_text;"
