@@ -58,7 +58,6 @@ OPTIONS = (
     "standbys",
     "on_end",
     "root",
-    "time_limit",
     "memory_limit",
     "help",
 )

@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.mesh.peer_records import MEMBER
 from meshwit.peer.trust.ownership_claims import TOPIC, encode_claim
 from meshwit.pycall.caller_context import CallerContext
+from meshwit.pycall.folder_queries import locate
 from meshwit.pycall.pickling.call_pickles import pickled
 from tests.peer.mesh.small_peers import founded, isolate_peers, run_in_lab
 
@@ -230,7 +232,8 @@ async def calls(by, on, *files: Path, between=None) -> object:
     parts.jobs.record_changed(on.id, MEMBER)
     workers, outcomes = parts.jobs.engine.leader_service.workers, []
     here = workers.pop(by.id)
-    asked = OpenStream(activity="Python.CallPickled", arguments=2, calling=CallerContext("program"))
+    calling = CallerContext("program", temporary_identity=locate(tempfile.gettempdir()).identity)
+    asked = OpenStream(activity="Python.CallPickled", arguments=2, calling=calling)
     stream = parts.jobs.open_stream(asked, outcomes.extend, lambda _: None)
     workers[by.id] = here
     for file in files:
@@ -260,8 +263,8 @@ def test_device_runs_owner_code(tmp_path):
 
     async def test(lab):
         den, lap = await same_owner_pair(lab)
-        await calls(lap, den, tmp_path / "made")
-        assert (tmp_path / "made").exists()
+        outcome = await calls(lap, den, tmp_path / "made")
+        assert (tmp_path / "made").exists(), outcome
 
     run_in_lab(tmp_path, test)
 
