@@ -121,7 +121,8 @@ def _decode_by_guess(data: bytes, what: str) -> str:
         text, used = data.decode(first), first
     except UnicodeDecodeError:  # the detector has seen only a sample
         text, used = data.decode(second), second
-    warn("encoding-assumed", f"the text is not UTF-8, and is read as {used}, which is a guess", what)
+    guess = f"the text is not UTF-8, and is read as {used}, which is a guess"
+    warn("encoding-assumed", f"{guess}; to settle it, pass an encoding or save the file as UTF-8", what)
     return text
 
 

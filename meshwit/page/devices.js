@@ -169,7 +169,7 @@ export function devicesView(redraw, shared) {
       'aside.notice',
       { key: notice.what },
       h('b', null, notice.what),
-      notice.why ? ` ${notice.why}` : '',
+      notice.why ? `: ${notice.why}` : '',
       notice.do ? h('small', null, notice.do) : null,
     );
 

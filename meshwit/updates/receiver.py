@@ -3,6 +3,7 @@
 import os
 import sys
 import time
+from importlib import metadata
 from pathlib import Path
 from typing import Final
 
@@ -68,6 +69,8 @@ class UpdateReceiver:
             return UpdateAnswer(UpdateState.FAILED, failure)
         if (build.protocol, Version(build.version)) < (PROTOCOL, Version(__version__)):
             reason = f"has a newer meshwit, {__version__} with protocol {PROTOCOL}: run `meshwit update` there"
+        elif Version(build.version) < Version(installed := metadata.version("meshwit")):
+            reason = f"has installed the newer meshwit {installed}: restart its peer, and run `meshwit update` there"
         elif is_checkout():
             reason = "runs from a checkout: update it with git"
         elif not os.access(Path(__file__).parents[2], os.W_OK):

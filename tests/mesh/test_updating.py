@@ -107,9 +107,13 @@ def test_update_joins_two_protocols(tmp_path, monkeypatch):
         with find_installed(first, PLUGIN).open("a") as plugin:
             plugin.write("# newer\n")
 
-        for command in (["peers"], ["each", "true", ":::", "1"], ["up"]):
+        for command in (["peers"], ["doctor"], ["each", "true", ":::", "1"], ["up"]):
             done = first.run(*command)
             assert done.returncode and f"uses protocol {PROTOCOL} " in done.stderr and "meshwit down" in done.stderr
+        metadata = find_installed(first, "meshwit-*.dist-info/METADATA")
+        metadata.write_text((released := metadata.read_text()).replace(f"Version: {__version__}", "Version: 999", 1))
+        assert "has installed the newer meshwit 999" in second.run("update").stdout
+        metadata.write_text(released)
         first.run_ok("down")
         first.up()
 
@@ -120,10 +124,10 @@ def test_update_joins_two_protocols(tmp_path, monkeypatch):
 
         assert wait_for(lambda: describe(first, "d1"), "d0 names d1", first, second)["protocol"] == PROTOCOL
         assert wait_for(lambda: describe(second, "d0"), "d1 names d0", first, second)["protocol"] == PROTOCOL + 1
-        advice = f"{PROTOCOL + 1} here, but {PROTOCOL} on d1", "run `meshwit update` on this device"
+        advice = f"{PROTOCOL + 1} here, but {PROTOCOL} on d1", "on d0, run: meshwit update"
         for printed in (first.run("peers").stderr, first.run("doctor").stdout):
             assert all(each in printed for each in advice), printed
-        assert "run `meshwit update` there" in second.run("peers").stderr
+        assert "on d0, run: meshwit update" in second.run("peers").stderr
         assert "newer meshwit" in second.run("update").stdout
         alone = first.run("each", "true", ":::", "1", "2")
         assert alone.returncode == 0 and advice[0] in alone.stderr, alone.stderr
@@ -166,7 +170,7 @@ def test_peer_of_0_1_4_is_refused(tmp_path):
         message = f"new uses protocol {PROTOCOL} of meshwit, and this device uses protocol 1: install a newer meshwit"
         wait_for(lambda: message in old.read_log(), "the released peer says why", old)
         wait_for(lambda: new.peers()["old"]["state"] == "incompatible", "it is named", new)
-        assert f"install meshwit {__version__} there" in new.peers()["old"]["note"]
+        assert f"on old, install meshwit {__version__}" in new.peers()["old"]["note"]
         assert "by hand" in new.run("update").stdout
         assert [each["name"] for each in old.asked("peers")["peers"] if each["state"] == "alive"] == ["old"]
         assert new.alive() == {"new"}

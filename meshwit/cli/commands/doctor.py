@@ -55,6 +55,8 @@ def doctor(
             client = found.client
             findings = client.doctor()
         else:
+            for one in unusable:
+                one.client.check_protocol()  # the checks below would take that peer for another device's
             print("no peer answers here; checking without one takes a few seconds", file=sys.stderr)
             diagnose = importlib.import_module("meshwit.peer.mesh.doctor.network_checks").diagnose
             findings = asyncio.run(diagnose(home_folder(home), None))

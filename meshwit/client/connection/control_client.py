@@ -80,6 +80,9 @@ class SilentPeerError(NoAnswerError):
 class OtherVersionError(PeerError):
     """The peer runs another meshwit than this program, with another protocol or without the route."""
 
+    def __str__(self) -> str:
+        return f"{self.message}; {self.hint}"  # a Python program shows nothing else
+
 
 class ControlClient:
     """A client of one running peer.

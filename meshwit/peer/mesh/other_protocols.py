@@ -28,7 +28,7 @@ DIAL_EVERY_S: Final = 15.0
 """Interval at which those without a bridge are dialled. Higher lists one for longer after it has stopped."""
 DIALS_MAX: Final = 8
 """Dials in one round; further members wait for the next."""
-_RESTART: Final = "then run `meshwit down` and `meshwit up`"
+_RESTART: Final = "run: meshwit down, then meshwit up"
 
 
 class OtherProtocols:
@@ -89,7 +89,7 @@ class OtherProtocols:
             protocol=info.protocol,
             version=info.version,
             seen_s=None,
-            note=f"uses protocol {info.protocol}: {self._advise(info)}",
+            note=f"uses protocol {info.protocol}: {self._advise(info, info.name)}",
         )
 
     def _add(self, info: PeerInfo) -> None:
@@ -134,30 +134,35 @@ class OtherProtocols:
             if not self._met:
                 self._has_met.clear()
 
-    def _advise(self, info: PeerInfo) -> str:
+    def _advise(self, info: PeerInfo, devices: str) -> str:
+        """What joins this device and a member. `devices` names it, and those that need the same."""
         # A peer names its version only at the end of the handshake, which one that cannot bridge never reaches.
         can_update = bool(info.version) and self._is_own(info.id)
         if info.protocol < PROTOCOL:
             if can_update:
-                return "run `meshwit update` on this device"
-            return f"install meshwit {__version__} there, {_RESTART}"
+                return f"on {self._own_name()}, run: meshwit update"
+            return f"on {devices}, install meshwit {__version__} and {_RESTART}"
         if can_update:
-            return "run `meshwit update` there"
-        return f"install {f'meshwit {info.version}' if info.version else 'its meshwit'} on this device, {_RESTART}"
+            return f"on {devices}, run: meshwit update"
+        wanted = f"meshwit {info.version}" if info.version else f"the meshwit of {devices}"
+        return f"on {self._own_name()}, install {wanted} and {_RESTART}"
+
+    def _own_name(self) -> str:
+        return self._known_name(self._keeper.signer.id)
 
     def _report(self) -> None:
-        names: dict[tuple[int, str], list[str]] = {}
+        alike: dict[str, list[PeerInfo]] = {}
         for info in self.running.values():
-            names.setdefault((info.protocol, self._advise(info)), []).append(info.name)
-        findings = {
-            f"protocol {protocol}: {advice}": Finding(
+            alike.setdefault(f"protocol {info.protocol}: {self._advise(info, '')}", []).append(info)
+        findings = {}
+        for kind, members in alike.items():
+            devices = list_some(sorted(each.name for each in members))
+            findings[kind] = Finding(
                 state="fail",
-                what=f"protocol: {PROTOCOL} here, but {protocol} on {list_some(sorted(devices))}",
-                why="devices work together only if they use the same",
-                do=advice,
+                what=f"protocol: {PROTOCOL} here, but {members[0].protocol} on {devices}",
+                why="no work is shared between different protocols",
+                do=self._advise(members[0], devices),
             )
-            for (protocol, advice), devices in names.items()
-        }
         for kind in sorted(self._reported | findings.keys()):
             self._notices.set_notice(kind, findings.get(kind))
         self._reported = set(findings)
