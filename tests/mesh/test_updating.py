@@ -138,7 +138,7 @@ def test_update_joins_two_protocols(tmp_path, monkeypatch):
         second.run_ok("down")
         second.up("--when", "always")
         wait_for(lambda: "2 of 2" in first.run("peers").stderr, "both are linked", first, second)
-        shell = Shell(tmp_path / "work", first)
+        shell = Shell(tmp_path / "work", first, f"{first.python} -m meshwit each")
         with serve_gates([first, second]) as gates:
             assert " on d1" in shell(f"each {gates.add(shell, 'd0', 'd1')} true ::: 1 2 3 4").stderr
 
