@@ -7,14 +7,14 @@ whichever version is installed, and so keeps its terminal or service.
 import os
 import subprocess
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from importlib import metadata
 from pathlib import Path
 from typing import Final
 
 from meshwit.plugins.wheels import InstallError, install_packages
 from meshwit.system import SYSTEM
-from meshwit.updates.locked_files import unlock_installation
+from meshwit.updates.locked_files import keep_commands, unlock_libraries
 from meshwit.updates.staging import TRIAL_VARIABLE, StagingFolder
 
 START_WITHIN_S: Final = 180
@@ -26,7 +26,7 @@ def install_update(peer: str, command: Sequence[str]) -> None:
     try:
         folder.set_failure("was interrupted while it installed the update")
         if not SYSTEM.can_remove_open_files:
-            unlock_installation()
+            unlock_libraries()
     except OSError as reason:
         failure = f"could not begin the installation: {reason}"
     else:
@@ -38,13 +38,12 @@ def install_update(peer: str, command: Sequence[str]) -> None:
 def _install_or_restore(folder: StagingFolder, command: Sequence[str], pins: set[str]) -> str:
     """Return why the update failed; empty if it did not."""
     try:
-        _install_wheel(new := folder.find_wheel("new"))
-        install_packages(str(new))  # its dependencies
+        _install_wheel(folder.find_wheel("new"), with_dependencies=True)
         _try_start(command)
     except (InstallError, OSError) as reason:
         old = folder.find_wheel("old")
         try:
-            _install_wheel(old)
+            _install_wheel(old, with_dependencies=False)
             if replaced := pins - _pins():
                 install_packages("--no-deps", *sorted(replaced))
         except (InstallError, OSError) as worse:
@@ -53,8 +52,11 @@ def _install_or_restore(folder: StagingFolder, command: Sequence[str], pins: set
     return ""
 
 
-def _install_wheel(wheel: Path) -> None:
-    install_packages("--no-deps", "--force-reinstall", str(wheel))
+def _install_wheel(wheel: Path, *, with_dependencies: bool) -> None:
+    with nullcontext(wheel) if SYSTEM.can_remove_open_files else keep_commands(wheel) as prepared:
+        install_packages("--no-deps", "--force-reinstall", str(prepared))
+        if with_dependencies:
+            install_packages(str(prepared))
 
 
 def _pins() -> set[str]:

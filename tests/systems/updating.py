@@ -63,6 +63,9 @@ def test_running_command_is_replaced(tmp_path, monkeypatch):
             assert "guest now runs" in native.run_ok("update", patience_s=PATIENCE_S)
             wait_for_state("alive")
             assert version.read_bytes() == current and guest.peer.poll() is None, "its terminal must keep it"
+            (about,) = version.parents[1].glob("meshwit-*.dist-info")
+            assert "meshwit.exe" in (about / "RECORD").read_text()
+            assert "meshwit = meshwit.cli:main" in (about / "entry_points.txt").read_text()
             guest.run_ok("down")
             assert guest.peer.wait(PATIENCE_S) == 0
         finally:
