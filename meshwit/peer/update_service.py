@@ -96,9 +96,7 @@ class UpdateService:
                 await self._links.connect(peer, self._addresses_of(peer))
             except LinkError as error:
                 if error.kind == "other_protocol" and self._find_carrier(peer) is None:
-                    return UpdateAnswer(
-                        UpdateState.REFUSED, "has a meshwit that cannot receive this: update it by hand"
-                    )
+                    return _refuse("has a meshwit that cannot receive this: update it by hand")
         carrier = self._find_carrier(peer)
         if carrier is None or not carrier.send(Channel.UPDATE, msgspec.msgpack.encode(offer)):
             return None
