@@ -16,6 +16,7 @@ from meshwit.updates.own_wheel import own_wheel
 from meshwit.version import PROTOCOL, __version__
 from tests.gates import serve_gates
 from tests.mesh.devices import wait_for, wait_until_all_know
+from tests.mesh.gallery import browser_on, open_page
 from tests.mesh.test_installing import create_environment
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, own_devices
@@ -102,6 +103,8 @@ def test_update_joins_two_protocols(tmp_path, monkeypatch):
         second.stop()
         second.up("--when", "never")
         second.wait_until_up()
+        shell = Shell(tmp_path / "work", first, f"{first.python} -m meshwit each")
+        shell("echo 'int n;' > n.c; each --title touching touch ::: made")
         version = find_installed(first, "meshwit/version.py")
         version.write_text(version.read_text().replace(f"PROTOCOL = {PROTOCOL}", f"PROTOCOL = {PROTOCOL + 1}"))
         with find_installed(first, PLUGIN).open("a") as plugin:
@@ -110,6 +113,13 @@ def test_update_joins_two_protocols(tmp_path, monkeypatch):
         for command in (["peers"], ["doctor"], ["each", "true", ":::", "1"], ["up"]):
             done = first.run(*command)
             assert done.returncode and f"uses protocol {PROTOCOL} " in done.stderr and "meshwit down" in done.stderr
+        programs = Path(first.python).parent
+        for line, code in (
+            ("meshwit undo touching", 1),
+            ("meshwit-cc gcc -c n.c", 0),
+        ):  # these need no peer
+            assert f"uses protocol {PROTOCOL} " in shell(f"{programs}/{line}", code).stderr
+        assert shell.files().keys() == {"n.c", "n.o"}
         metadata = find_installed(first, "meshwit-*.dist-info/METADATA")
         metadata.write_text((released := metadata.read_text()).replace(f"Version: {__version__}", "Version: 999", 1))
         assert "has installed the newer meshwit 999" in second.run("update").stdout
@@ -127,6 +137,9 @@ def test_update_joins_two_protocols(tmp_path, monkeypatch):
         advice = f"{PROTOCOL + 1} here, but {PROTOCOL} on d1", "on d0, run: meshwit update"
         for printed in (first.run("peers").stderr, first.run("doctor").stdout):
             assert all(each in printed for each in advice), printed
+        with browser_on(first, tmp_path) as browser:
+            card = open_page(browser, first, "#/devices").locator("ul.devices > li", has_text="another protocol")
+            assert card.locator("h2").inner_text() == "d1" and advice[1] in card.inner_text()
         assert "on d0, run: meshwit update" in second.run("peers").stderr
         assert "newer meshwit" in second.run("update").stdout
         alone = first.run("each", "true", ":::", "1", "2")
@@ -138,7 +151,6 @@ def test_update_joins_two_protocols(tmp_path, monkeypatch):
         second.run_ok("down")
         second.up("--when", "always")
         wait_for(lambda: "2 of 2" in first.run("peers").stderr, "both are linked", first, second)
-        shell = Shell(tmp_path / "work", first, f"{first.python} -m meshwit each")
         with serve_gates([first, second]) as gates:
             assert " on d1" in shell(f"each {gates.add(shell, 'd0', 'd1')} true ::: 1 2 3 4").stderr
 

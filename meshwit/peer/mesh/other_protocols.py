@@ -6,7 +6,7 @@ Gossip does not reach them, so all that is known of one comes from a handshake w
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -29,6 +29,29 @@ DIAL_EVERY_S: Final = 15.0
 DIALS_MAX: Final = 8
 """Dials in one round; further members wait for the next."""
 _RESTART: Final = "run: meshwit down, then meshwit up"
+
+
+class _Mismatch(NamedTuple):
+    """What decides how a member and this device are joined again. Members that agree in it share one notice.
+
+    Attributes:
+        version: that of a newer member, if it is known.
+        can_update: `meshwit update` works between the two, because they have a bridge and the same owner.
+    """
+
+    protocol: int
+    version: str
+    can_update: bool
+
+    def advise(self, here: str, there: str) -> str:
+        """What to type, given the names of this device and of the members."""
+        is_older = self.protocol < PROTOCOL
+        if self.can_update:
+            return f"on {here if is_older else there}, run: meshwit update"
+        if is_older:
+            return f"on {there}, install meshwit {__version__} and {_RESTART}"
+        wanted = f"meshwit {self.version}" if self.version else f"the meshwit of {there}"
+        return f"on {here}, install {wanted} and {_RESTART}"
 
 
 class OtherProtocols:
@@ -89,7 +112,7 @@ class OtherProtocols:
             protocol=info.protocol,
             version=info.version,
             seen_s=None,
-            note=f"uses protocol {info.protocol}: {self._advise(info, info.name)}",
+            note=f"uses protocol {info.protocol}: {self._compare(info).advise(self._own_name(), info.name)}",
         )
 
     def _add(self, info: PeerInfo) -> None:
@@ -134,34 +157,26 @@ class OtherProtocols:
             if not self._met:
                 self._has_met.clear()
 
-    def _advise(self, info: PeerInfo, devices: str) -> str:
-        """What joins this device and a member. `devices` names it, and those that need the same."""
-        # A peer names its version only at the end of the handshake, which one that cannot bridge never reaches.
-        can_update = bool(info.version) and self._is_own(info.id)
-        if info.protocol < PROTOCOL:
-            if can_update:
-                return f"on {self._own_name()}, run: meshwit update"
-            return f"on {devices}, install meshwit {__version__} and {_RESTART}"
-        if can_update:
-            return f"on {devices}, run: meshwit update"
-        wanted = f"meshwit {info.version}" if info.version else f"the meshwit of {devices}"
-        return f"on {self._own_name()}, install {wanted} and {_RESTART}"
+    def _compare(self, info: PeerInfo) -> _Mismatch:
+        can_update = self._links.bridges.get(info.id) is not None and self._is_own(info.id)
+        return _Mismatch(info.protocol, info.version if info.protocol > PROTOCOL else "", can_update)
 
     def _own_name(self) -> str:
         return self._known_name(self._keeper.signer.id)
 
     def _report(self) -> None:
-        alike: dict[str, list[PeerInfo]] = {}
+        alike: dict[_Mismatch, list[str]] = {}
         for info in self.running.values():
-            alike.setdefault(f"protocol {info.protocol}: {self._advise(info, '')}", []).append(info)
+            alike.setdefault(self._compare(info), []).append(info.name)
         findings = {}
-        for kind, members in alike.items():
-            devices = list_some(sorted(each.name for each in members))
+        for mismatch, names in alike.items():
+            devices = list_some(sorted(names))
+            kind = f"protocol {mismatch.protocol} {mismatch.version} {mismatch.can_update}"
             findings[kind] = Finding(
                 state="fail",
-                what=f"protocol: {PROTOCOL} here, but {members[0].protocol} on {devices}",
+                what=f"protocol: {PROTOCOL} here, but {mismatch.protocol} on {devices}",
                 why="no work is shared between different protocols",
-                do=self._advise(members[0], devices),
+                do=mismatch.advise(self._own_name(), devices),
             )
         for kind in sorted(self._reported | findings.keys()):
             self._notices.set_notice(kind, findings.get(kind))
