@@ -5,9 +5,9 @@ import os
 import shutil
 import sys
 from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from meshwit.bench.capabilities import find_arch
-from meshwit.environments.descriptions import CallerPython
 from meshwit.peer.control.views import PeerView
 from meshwit.requirements.conditions import Every, Has
 from meshwit.requirements.expressions import parse_requirement
@@ -15,6 +15,9 @@ from meshwit.requirements.installed_programs import PROGRAM, conditions, expand_
 from meshwit.system import SYSTEM
 from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, TURNED_OFF, CallerView, ViewTerms, is_wanted
 from meshwit.workspace.file_view.view_or_copy import explain_copying
+
+if TYPE_CHECKING:
+    from meshwit.environments.descriptions import CallerPython
 
 
 def choose_terms(requires: str, members: Sequence[PeerView], program: str = "") -> ViewTerms | None:

@@ -4,7 +4,7 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from meshwit.model.job_variables import IN_RUN_VARIABLE, adopt_variables, has_missing_path
 from meshwit.named_paths.command_needs import CommandNeeds, function_variable
@@ -15,9 +15,11 @@ from meshwit.programs.locales import (
 )
 from meshwit.programs.messages import RunRequest
 from meshwit.programs.portability.git_tools import with_git_tools
-from meshwit.programs.run_host import RunHost
 from meshwit.system import SYSTEM
 from meshwit.workspace.file_view.view_variables import select_own
+
+if TYPE_CHECKING:
+    from meshwit.programs.run_host import RunHost
 
 _SCRIPT_BYTES_MAX: Final = 256 * 1024
 _ASSIGNED: Final = re.compile(r"CUDA_VISIBLE_DEVICES|CUDA_DEVICE_ORDER")
