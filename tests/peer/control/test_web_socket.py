@@ -120,8 +120,12 @@ def test_send_gives_up_on_a_peer_that_stops_reading(monkeypatch):
         with connection.protocol_mutex:
             is_over.wait(PATIENCE_S)
 
+    def overfill(connection: WebSocket) -> None:
+        for _ in range(3):  # Windows accepts a message of any size while its buffer is not full
+            connection.send(bytes(32 << 20))
+
     with served(hang) as port, closing(WebSocket(port, "/", "token")) as connection:
         with pytest.raises(ClosedError) as closed:
-            connection.send(bytes(64 << 20))  # more than the system buffers
+            overfill(connection)
         is_over.set()
     assert closed.value.silent
