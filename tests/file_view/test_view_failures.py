@@ -115,7 +115,8 @@ def test_unsupported_operation_runs_without_view(both):
     client = "import socket; s = socket.socket(socket.AF_UNIX); s.connect('$PWD/s'); print(s.recv(9))"
     process = both.start(f'python -c "{server}"')
     wait_for((both.folder / "s").exists, "it listens")
-    assert both(f'echo "{client}" > c.py; each "python c.py {{}} | cat" ::: $PWD').stdout == "b'hello'\n"
+    done = both(f'echo "{client}" > c.py; each "python c.py {{}} | cat" ::: $PWD')
+    assert done.stdout == "b'hello'\n", done.stderr
     both.finish(process)
     assert both("mkfifo pipe; (echo through > pipe &); each 'cat $PWD/{} | cat' ::: pipe").stdout == "through\n"
 

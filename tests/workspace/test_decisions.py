@@ -107,6 +107,14 @@ def test_every_run_ends(discards, has_home):
     raise AssertionError("it was repeated 20 times")
 
 
+@pytest.mark.parametrize("has_home", [True, False])
+def test_a_run_that_needs_more_than_files_keeps_its_paths_if_it_can(has_home):
+    policy = RepeatPolicy(lambda paths: True)
+    policy.has_home = has_home
+    course = policy.plan_repeat(FIRST_COURSE, Discard(DiscardReason.NO_VIEW, ""), Attempt({}, {}), "other")
+    assert (course.may_view, course.may_respell) == (False, not has_home)
+
+
 def test_failure_counts_once_reproduced_locally():
     policy = RepeatPolicy(lambda paths: True)
     policy.accept(FIRST_COURSE, Attempt({}, {}), ACCEPTED, "other", "no match")

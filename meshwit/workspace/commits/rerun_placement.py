@@ -174,7 +174,9 @@ class RepeatPolicy:
         if discard.reason is DiscardReason.NO_VIEW and course.may_view:
             if self.requires_view:
                 return None
-            return course._replace(may_view=False, cause=discard.detail)
+            # Such a run uses more than files, for example a socket, so a second run with other paths is not harmless.
+            may_respell = course.may_respell and not self.has_home
+            return course._replace(may_view=False, may_respell=may_respell, cause=discard.detail)
         if discard.reason is DiscardReason.SPELLING and course.may_respell:
             return course._replace(may_respell=False, cause=discard.detail) if self.has_home else None
         is_by_access = discard.reason in (DiscardReason.OUTSIDE, DiscardReason.UNSENT)
