@@ -47,6 +47,7 @@ class Device:
         score: the speed that the leader expects; by default the real one.
         start_s: how long it needs from its first batch until it can work.
         first_s: how much longer the first task of each process takes, which looks like work.
+        launch_s: how long it needs from its first batch until it can report one as begun. A script uses `start_s`.
     """
 
     speed: float = 1.0
@@ -56,6 +57,7 @@ class Device:
     first_s: float = 0.0
     bytes_per_s: float = 1.25e9
     latency_s: float = 0.0005
+    launch_s: float = 0.0
 
 
 @dataclass
@@ -98,7 +100,7 @@ class _Worker:
         self.link_free_at = 0.0
         self._queue: deque[_Batch] = deque()
         self._active: list[_Batch] = []
-        self._ready_at = math.inf
+        self._ready_at = self._launched_at = math.inf
         self._warm_processes = 0
 
     def receive(self, effect: Effect) -> None:
@@ -117,6 +119,8 @@ class _Worker:
 
     def _accept(self, batch: _Batch) -> None:
         self._ready_at = min(self._ready_at, self.simulation.now + self.device.start_s)
+        launch_s = self.device.start_s if self.run.job.kind is Kind.SCRIPT else self.device.launch_s
+        self._launched_at = min(self._launched_at, self.simulation.now + launch_s)
         self._queue.append(batch)
         size = 0.0 if self.run.job.kind is Kind.COMMAND else self.run.job.input_bytes * len(batch.items)
 
@@ -125,8 +129,8 @@ class _Worker:
             self._fill_slots()
 
         self.run.transfer(self, size, arrive)
-        if self.run.job.kind is Kind.SCRIPT and self._ready_at > self.simulation.now:
-            self.simulation.at(self._ready_at, self._fill_slots)
+        if self._launched_at > self.simulation.now:
+            self.simulation.at(self._launched_at, self._fill_slots)
 
     def _remove_unbegun(self, items: set[int]) -> list[int]:
         returned = []
@@ -137,7 +141,7 @@ class _Worker:
         return returned
 
     def _fill_slots(self) -> None:
-        if self.run.job.kind is Kind.SCRIPT and self._ready_at > self.simulation.now:
+        if self._launched_at > self.simulation.now:
             return
         while len(self._active) < self.device.slots:
             if (batch := next((batch for batch in self._queue if batch.has_inputs), None)) is None:

@@ -2,6 +2,7 @@
 
 import re
 import shutil
+import time
 from importlib.util import find_spec
 
 import pytest
@@ -85,12 +86,19 @@ def test_averaging_survives_a_killed_device(tmp_path):
     with own_devices(3, tmp_path, "--slots", "1") as made:
         shell = Shell(tmp_path / "work", made[0])
         single = float(shell(f"python {EXAMPLES}/averaging.py --here").stdout.split()[-1])
-        process = shell.start(f"python {EXAMPLES}/averaging.py")
+        # A busy machine may end the example's steps before the other devices have loaded its libraries.
+        shell(f"sed 's/while done < STEPS/while True/' {EXAMPLES}/averaging.py > endless.py")
+        process = shell.start("exec python endless.py")
         next(line for line in process.stdout if int(line.split()[0]) > 25_000)
         made[1].kill()
-        shared = float(shell.finish(process).stdout.split()[-1])
-        print(f"accuracy: {shared} on three devices, {single} on one")
-        assert shared >= single - 1 > 94 and "d2" in made[0].get("jobs")[0]["peers"]
+        next(line for line in process.stdout if int(line.split()[0]) > 60_000)
+        limit = time.monotonic() + PATIENCE_S
+        while "d2" not in made[0].get("jobs")[0]["peers"]:
+            assert next(process.stdout) and time.monotonic() < limit, "d2 gets no work"
+        shared = float(next(process.stdout).split()[-1])
+        process.terminate()
+        shell.finish(process, None)
+        assert shared >= single - 1 > 94
 
 
 @needs("sklearn")

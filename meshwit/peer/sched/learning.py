@@ -143,8 +143,11 @@ def expire_measurements(forecast: Forecast, item_work: float, now: float, *, is_
             continue
         # All peers are served by one device.
         cost_s = max(forecast.turnaround_s(holder, item_work), forecast.serving_s(holder) * forecast.slots)
-        is_uncertain = has_only_first_tasks(holder) and forecast.pays(holder, now)
-        patience = (0.0 if is_new_round else 1.0) if is_uncertain else EXPIRY_RATIO
+        patience = EXPIRY_RATIO
+        if has_only_first_tasks(holder) and forecast.pays(holder, now):
+            patience = 0.0 if is_new_round else 1.0
+        elif is_new_round and not holder.has_results:
+            patience = 1.0  # its items may have waited for a new process, and not for its link
         if holder.costs.active_at < latest and now - holder.costs.active_at >= patience * cost_s:
             forecast.rates.forget_samples(holder.rate)
             holder.costs.forget()

@@ -52,6 +52,18 @@ def test_no_round_waits_for_a_slow_import_and_the_device_joins_afterwards():
     assert play(0.3, 12, rounds=57, **devices)[0] <= 1.05 * (17 * 1.8 + 40 * 0.9)
 
 
+@pytest.mark.parametrize(("input_bytes", "launch_s"), [(600_000, 3.0), (5_000_000, 3.0), (600_000, 6.0)])
+def test_a_late_process_is_not_taken_for_a_slow_link(input_bytes, launch_s):
+    """There are 40 rounds of 0.75 s, in each of which the other device can take one call."""
+    done_by = play(0.25, 3, rounds=40, sizes=(input_bytes, 0), other=Device(launch_s=launch_s))[1]
+    assert done_by["other"] >= 28
+
+
+@pytest.mark.parametrize("bytes_per_s", [1e5, 1e6])
+def test_tries_of_a_slow_link_do_not_delay_rounds(bytes_per_s):
+    assert play(0.25, 3, rounds=40, sizes=(600_000, 0), other=Device(bytes_per_s=bytes_per_s))[0] <= 1.01 * 40 * 0.75
+
+
 @every_kind
 def test_a_fast_device_that_was_too_late_for_the_first_items_gets_later_ones(kind):
     seconds, done_by = play(130.0, 12, kind=kind, home=Device(slots=8), other=Device(3.0, 10, start_s=30.0))
