@@ -173,7 +173,7 @@ class Holder:
     def is_working(self, now: float, for_s: float = 0.0) -> bool:
         """True if it seems to run a task that has begun at least that long ago, and is not waiting for anything."""
         begun = (batch for batch in self.running.values() if batch.started_at <= now - for_s)
-        return not self.costs.has_failed_start and any(not batch.is_waiting(now) for batch in begun)
+        return self.costs.failed_at is None and any(not batch.is_waiting(now) for batch in begun)
 
     def list_waiting(self, now: float) -> list[GivenBatch]:
         """The batches that wait for their inputs, or for the peer to start."""

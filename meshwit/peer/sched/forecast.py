@@ -142,9 +142,12 @@ class Forecast:
         since = holder.costs.starting_since
         if not self.config.weighs_costs or (since is None and holder.costs.proven_at <= now) or holder.is_working(now):
             return 0.0
-        return max(
-            0.0 if holder is self.home else ASSUMED_START_S, 0.0 if since is None else START_RATIO * (now - since)
-        )
+        waited_s = 0.0 if since is None else now - since
+        if (failed_at := holder.costs.failed_at) is not None:
+            # Only a task can show that it is ready by now. So it starts afresh after a pause as long as its wait.
+            paused_until = max(failed_at, min((batch.given_at for batch in holder.batches()), default=now))
+            waited_s = max(now - paused_until, waited_s - 2 * (paused_until - failed_at))
+        return max(0.0 if holder is self.home else ASSUMED_START_S, START_RATIO * waited_s)
 
     def return_s(self, holder: Holder) -> float:
         """Seconds from the end of a task until its result has arrived. At first, it counts as large as its inputs."""

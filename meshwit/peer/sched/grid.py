@@ -354,10 +354,11 @@ class GridScheduler:
             return None
         holder = batch.owner
         learn_stall(self._forecast, batch, stall, now)
-        if (taker := self._stragglers.choose_restart(batch, now)) is None:
+        if (taker := self._stragglers.choose_restart(batch, item, now)) is None:
             return None
+        self._stragglers.note_restart(item)
         if stall.is_startup:
-            holder.costs.add_failed_start(now)
+            holder.costs.add_failed_start(now, now)
         self._reports.put_back(holder, [item], now)
         return self._give_to_other(item, self._holders.keys() - {taker.peer}, Reason.RECALLED, now)
 
@@ -414,9 +415,10 @@ class GridScheduler:
         self._pending.remove(item)
         given = self._assignment.give(other, [item], work, reason, now)
         # The item stays there, since its first peer may be free. A requeued one stays only if it can start at once.
-        self.assignments.batches[given.batch].is_pinned = (
-            reason is not Reason.REQUEUED or len(other.running) < other.slots
-        )
+        batch = self.assignments.batches[given.batch]
+        batch.is_pinned = reason is not Reason.REQUEUED or len(other.running) < other.slots
+        if reason is Reason.RECALLED:
+            self._stragglers.note_recalled(batch)
         return [given]
 
     def is_overdue(self, batch: GivenBatch, now: float) -> bool:

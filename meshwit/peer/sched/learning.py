@@ -101,7 +101,7 @@ def learn_quiet_tasks(forecast: Forecast, holder: Holder, now: float) -> None:
 def learn_return(forecast: Forecast, batch: GivenBatch, now: float) -> None:
     """Note that a peer has returned a batch that it could not begin although it had a slot."""
     if batch.started or not batch.owner.has_results:
-        batch.owner.costs.add_failed_start(batch.slot_at)
+        batch.owner.costs.add_failed_start(batch.slot_at, now)
     if not batch.started and forecast.config.item_bytes:
         _learn_least_wait(forecast, batch, (now - batch.slot_at) / len(batch.items), now)
 

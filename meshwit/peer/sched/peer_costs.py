@@ -33,7 +33,8 @@ class PeerCosts:
 
     Attributes:
         starting_since: when it got its first task, or a later one that it could not begin; None after a result.
-        has_failed_start: a task has waited for it in vain since then, so only a result shows that it has started.
+        failed_at: when a task last left it since then, after a vain wait; None if none has. After that, only a result
+            shows that it has started.
         link_s: how long the inputs of one item take on its link; None before the first measurement.
         return_s: how long its results take to arrive after their tasks have ended; None as for `link_s`.
         serving_s: the processor time that the files of one item take on the caller's device.
@@ -41,14 +42,14 @@ class PeerCosts:
         active_at: when it last had a batch.
     """
 
-    __slots__ = ("active_at", "has_failed_start", "link_s", "proven_at", "return_s", "serving_s", "starting_since")
+    __slots__ = ("active_at", "failed_at", "link_s", "proven_at", "return_s", "serving_s", "starting_since")
 
     def __init__(self) -> None:
         self.link_s: float | None = None
         self.return_s: float | None = None
         self.serving_s = 0.0
         self.starting_since: float | None = None
-        self.has_failed_start = False
+        self.failed_at: float | None = None
         self.proven_at = math.inf
         self.active_at = -math.inf
 
@@ -56,14 +57,14 @@ class PeerCosts:
         """Note that it has been starting since that time, if not for longer."""
         self.starting_since = since if self.starting_since is None else min(since, self.starting_since)
 
-    def add_failed_start(self, since: float) -> None:
+    def add_failed_start(self, since: float, now: float) -> None:
         """Like `add_start`, for a task that has left again."""
         self.add_start(since)
-        self.has_failed_start = True
+        self.failed_at = now
 
     def add_result(self, now: float) -> None:
         """Note that it has started."""
-        self.proven_at, self.starting_since, self.has_failed_start = min(self.proven_at, now), None, False
+        self.proven_at, self.starting_since, self.failed_at = min(self.proven_at, now), None, None
 
     def add_link(self, link_s: float) -> None:
         """Note how long the inputs of an item have taken."""

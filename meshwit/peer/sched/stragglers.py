@@ -22,7 +22,7 @@ silent peer.
 
 import heapq
 import math
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
@@ -37,6 +37,11 @@ OVERDUE_FACTOR: Final = 3.0
 _RETURNS_MAX: Final = 3
 """An item that was taken back this often goes to a peer that is ready, and stays there. Otherwise similar peers would
 pass it on for ever."""
+_RESTARTS_MAX: Final = 2
+"""Each restart repeats what a command does besides writing files. So the last one is on the caller's device."""
+_STAY_S: Final = 10.0
+"""An item that has to stay on a peer may move again if it gets no slot there for this long. Lower spends the restarts
+of a command on one slow start-up. Higher leaves a device idle for longer, while the item waits behind a long task."""
 _OPENERS_MAX: Final = 16
 _FAILURES_MAX: Final = 4
 _MARGIN: Final = 0.05
@@ -78,6 +83,8 @@ class Stragglers:
         self.asked: set[int] = set()
         self._probed: set[int] = set()
         self._returns: Counter[int] = Counter()
+        self._restarts: Counter[int] = Counter()
+        self._recalled: deque[GivenBatch] = deque()
 
     @property
     def idle(self) -> bool:
@@ -102,6 +109,7 @@ class Stragglers:
         forecast = self._forecast
         if self.once:
             return []
+        self._end_stays(now)
         idle = [each for each in open_holders if each.idle_slots]
         ready = [each for each in idle if self.is_ready(each)]
         unbegun = list(self._list_unbegun(now)) if ready else []
@@ -124,6 +132,21 @@ class Stragglers:
     def has_wandered(self, item: int) -> bool:
         """True if an item has been taken back so often that it should move only once more."""
         return self._returns[item] >= _RETURNS_MAX
+
+    def note_restart(self, item: int) -> None:
+        """Note that the stalled task of an item is ended, to start again elsewhere."""
+        self._restarts[item] += 1
+
+    def note_recalled(self, batch: GivenBatch) -> None:
+        """Note a pinned batch whose item has waited in vain for another peer."""
+        self._recalled.append(batch)
+
+    def _end_stays(self, now: float) -> None:
+        while self._recalled and now >= self._recalled[0].given_at + _STAY_S:
+            batch = self._recalled.popleft()
+            if not batch.started and self._restarts[batch.items[0]] < _RESTARTS_MAX:
+                batch.is_pinned = False
+                del self._returns[batch.items[0]]
 
     def note_answer(self, holder: Holder, items: Sequence[int]) -> None:
         """Note the items that a peer has returned on request. Call this before they become pending.
@@ -231,7 +254,7 @@ class Stragglers:
                         left = assignments.unsettled_items(batch)
                         yield _Candidate(now + remaining, batch, left[(len(left) + 1) // 2 :])
 
-    def choose_restart(self, batch: GivenBatch, now: float) -> Holder | None:
+    def choose_restart(self, batch: GivenBatch, item: int, now: float) -> Holder | None:
         """Return the peer on which the stalled task of a batch should start again; None if it should go on."""
         forecast, holder, work = self._forecast, batch.owner, batch.left_work / batch.left
         if self.once or forecast.home is None or batch.twin >= 0:
@@ -245,12 +268,12 @@ class Stragglers:
                 return None
         elif not self._has_free_slot(batch, now):
             return None
-        # Each further attempt repeats what the command does besides writing files, so the third is at home.
-        is_repeat = self._assignments.batch_reason[batch.number] == Reason.RECALLED
+        is_recalled = self._assignments.batch_reason[batch.number] == Reason.RECALLED
+        is_last = is_recalled or self._restarts[item] + 1 >= _RESTARTS_MAX
         takers = (
             (forecast.end_of(each, work, now), each.index, each)
             for each in forecast.working()
-            if each is forecast.home or (not is_repeat and each is not holder and self._can_take(each, batch, now))
+            if each is forecast.home or (not is_last and each is not holder and self._can_take(each, batch, now))
         )
         sooner, _, taker = min(takers, default=(end, 0, holder))
         return taker if sooner < end else None

@@ -65,6 +65,23 @@ def test_tries_of_a_slow_link_do_not_delay_rounds(bytes_per_s):
 
 
 @every_kind
+@pytest.mark.parametrize("short_count", [1, 3, 6])
+@pytest.mark.parametrize("late", [{"start_s": 2.0}, {"start_s": 20.0}, {"launch_s": 2.0}, {"launch_s": 20.0}], ids=str)
+def test_a_device_that_was_late_takes_an_item_that_waits_behind_a_long_one(kind, short_count, late):
+    """The short items make it seem best that the caller's device does everything."""
+    works = [0.1] * short_count + [300.0, 300.0]
+    run = JobRun(Job(kind, works, 0, 0, round_items=len(works)), {"home": Device(), "other": Device(**late)})
+    assert run.play() < 360
+
+
+@pytest.mark.parametrize("others", [1, 3])
+def test_a_command_starts_at_most_three_times_on_devices_that_never_get_ready(others):
+    devices = {"home": Device()} | {f"other {n}": Device(start_s=1e5) for n in range(others)}
+    run = JobRun(Job(Kind.COMMAND, [0.1, 1000.0, 1000.0], round_items=3), devices)
+    assert run.play() < 2100 and max(run.attempts.values()) <= 3
+
+
+@every_kind
 def test_a_fast_device_that_was_too_late_for_the_first_items_gets_later_ones(kind):
     seconds, done_by = play(130.0, 12, kind=kind, home=Device(slots=8), other=Device(3.0, 10, start_s=30.0))
     assert done_by["other"] >= 4 and seconds < 1.1 * 130
