@@ -121,5 +121,6 @@ def pytest_sessionstart() -> None:
     # What is ignored stays so over exec: after `nohup`, or in the background of a script, no child would hear of it.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
-    if hasattr(signal, "SIGHUP") and signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
-        signal.signal(signal.SIGHUP, lambda _number, _frame: None)  # children get the default, these tests go on
+    for name in ("SIGHUP", "SIGQUIT"):
+        if (number := getattr(signal, name, None)) and signal.getsignal(number) is signal.SIG_IGN:
+            signal.signal(number, lambda _number, _frame: None)  # children get the default, these tests go on

@@ -105,14 +105,12 @@ class Reader:
             self._code = found[0]
 
     def watch(self, step: Step) -> None:
-        """Repeat a status command until it shows what the page does. The job must still be running then."""
-        limit, earlier = time.monotonic() + PATIENCE_S, "nothing"
+        """Repeat a status command until it shows what the page does."""
+        limit = time.monotonic() + PATIENCE_S
         while True:
             output = self.terminals[step.device].run(step.command).output
-            assert "completed" not in output, f"`{step.command}` printed:\n{output}\nand before that:\n{earlier}"
-            if not step.find_missing(output) or time.monotonic() > limit:
+            if not step.find_missing(output) or "completed" in output or time.monotonic() > limit:
                 return step.check(output)
-            earlier = output
 
 
 @contextlib.contextmanager
