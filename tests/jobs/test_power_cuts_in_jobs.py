@@ -54,8 +54,7 @@ class Outage:
         mesh = self.mesh
         self.job = self.shell(f"each --detach {TOMORROW} '{LINE}' ::: $(seq {RUNS})").stdout.strip()
         mesh.switch_off()
-        with mesh.client(mesh.box) as client:
-            client.resume_job(self.job)
+        mesh.box.run_ok("resume", self.job)  # its peer may be of an earlier release, which refuses today's client
         mesh.wait_for_state(self.job, "completed", mesh.box)
         self.disk.sync()
         mesh.laptop.up(*OPTIONS)

@@ -1,5 +1,7 @@
 """A standby without any programs continues with those that the first runs have used."""
 
+import socket
+
 import pytest
 
 from tests.file_view.user_hosts import desk_of
@@ -44,13 +46,17 @@ def test_a_program_that_no_run_has_reached_yet(is_bare, late):
     with desk_of(2, *OPTIONS, prepare=lambda desk: desk.configure(desk.devices[1], is_bare=is_bare)) as desk:
         mesh = LaptopMesh(desk.devices, desk.shell)
         shell = mesh.shell()
-        waiting = "while [ $(date +%s) -lt $UNTIL ]; do sleep 1; done"
-        line = f"echo a > a; echo b > b; UNTIL=$(date -d +25sec +%s) each --detach '{waiting}; {late}' ::: a b"
-        submitted = shell(line)
+        # The gate is an abstract socket. Its list is spelled with escapes, or the path would keep the job at home.
+        waiting = r'until grep -q @late-gate $(printf "\057proc\057net\057unix"); do sleep 1; done'
+        submitted = shell(f"echo a > a; echo b > b; each --detach '{waiting}; {late}' ::: a b")
         assert ("may be switched off" if is_bare else "keep this device on") in submitted.stderr
         mesh.switch_off()
         job = submitted.stdout.strip()
-        view = mesh.wait(job, lambda view: view["state"] in ("held", "completed"), mesh.box)
+        with mesh.box.host.entered():
+            gate = socket.socket(socket.AF_UNIX)
+        with gate:
+            gate.bind("\0late-gate")
+            view = mesh.wait(job, lambda view: view["state"] in ("held", "completed"), mesh.box)
         assert view["state"] == "completed", view["held_question"]
         mesh.switch_on()
         mesh.wait_for_delivery(job)
