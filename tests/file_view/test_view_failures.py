@@ -174,7 +174,8 @@ def test_a_device_that_is_lost_during_a_commit_causes_a_warning():
             process.stdout.readline()
             stack.enter_context(hold_lock(next(desk.base.glob("d0/**/undo/locks/*"))))
             shell("touch go")
-            wait_for(lambda: DebugLog(desk.caller).find(r"job \w+, attempt")[1:], "the commit waits", *desk.devices)
+            log = DebugLog(desk.caller)
+            wait_for(lambda: log.find(r"job \w+, attempt .*(?:\n    .*)*second"), "the commit waits", *desk.devices)
             desk.devices[1].kill()
             assert any("was lost while the changes of 1 call were applied" in line for line in process.stderr)
 
