@@ -6,12 +6,14 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections import Counter
 from typing import NamedTuple
 
 import psutil
 import pytest
 
+from meshwit.peer.sched.config import FILE_BATCH_S
 from tests.file_view.environments import DebugLog
 from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for
@@ -141,14 +143,17 @@ def test_short_tasks_share_their_exchanges(desk, kind):
     shell(f"{renew.format(TASKS)}; {SHOUTING_LINES[kind]}; {renew.format(MANY)}")
     of_caller.clear()
     of_worker.clear()
+    began = time.monotonic()
     shell(SHOUTING_LINES[kind])
+    # A batch holds the work of a fixed time, so a busy machine makes more. Each has a query and a result.
+    most = EXCHANGES_MAX + 2 * SLOTS * (time.monotonic() - began) / FILE_BATCH_S
     written = {file.name: file.read_text() for file in (shell.folder / "out").iterdir()}
     assert written == {f"{number}.txt": f"NOTE {number}\n" for number in range(1, MANY + 1)}
     exchanges = Counter(of_worker.find("query "))
     if kind != "calls":  # the changes of a run are committed from its result
         exchanges["results"] = len(of_caller.find("results of "))
     print(exchanges)
-    assert min(exchanges.values()) > 0 and exchanges.total() <= EXCHANGES_MAX, exchanges
+    assert min(exchanges.values()) > 0 and exchanges.total() <= min(most, 0.75 * MANY), exchanges
 
 
 @pytest.mark.parametrize("line", ["meshwit each --requires 'not home' 'cat {} > copy' ::: large", "python large.py"])

@@ -82,11 +82,11 @@ def test_the_leader_sleeps_and_wakes(scene, tmp_path):
     finally:
         leader.thaw()
     video_job.wait_for_leader(leader, leader.name)
-    # Until it heard of its successor it rendered what it believed to be missing.
-    alone = {item for item, name, _ in video_job.notes.lines()[before:] if name == leader.name}
     video_job.allow(FRAMES)
     studio.run_ok(video_job.run)
-    check(scene, video_job, len(alone) + IN_FLIGHT + len(NAMES))
+    # Until it heard of its successor it took the frames that it believed to be missing, and began some of them later.
+    own = {item for item, name, _ in video_job.notes.lines()[before:] if name == leader.name}
+    check(scene, video_job, len(own.intersection(video_job.repeated_frames())) + IN_FLIGHT + len(NAMES))
 
 
 @pytest.mark.long
