@@ -214,7 +214,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 def hide_module(name: str) -> None:
     """Unloads other modules of that name; they come back at the end of the page."""
-    for loaded in [each for each in sys.modules if each == name or each.startswith(f"{name}.")]:
+    for loaded in [each for each in list(sys.modules) if each == name or each.startswith(f"{name}.")]:
         del sys.modules[loaded]
 
 
