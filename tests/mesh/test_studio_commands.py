@@ -47,7 +47,7 @@ def test_two_people_share_a_mesh(tmp_path):
         later = member.run_ok("each", "--detach", "--title", "copies", "--after", job, "echo", ":::", "1").strip()
         assert (admin.job(later)["title"], admin.job(later)["done"]) == ("copies", 0)
         assert "value" in member.run_ok("resume", job)
-        wait_for(lambda: admin.job(later)["state"] == "completed", "the command follows", member)
+        wait_for(lambda: admin.job(later).get("state") == "completed", "the command follows", member)
         assert "value" in member.run_ok("resume", job, "--items", "0-1")
 
         nightly = member.run_ok("run", str(script), "--at", LATER, "--every", "mon-fri").strip()

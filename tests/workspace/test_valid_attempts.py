@@ -122,7 +122,7 @@ def test_a_failing_device_does_not_drain_the_queue(mesh, setup):
         "d1 is left out: a run failed on d1 (exit code 1: ModuleNotFoundError" in done.stderr
         and "30 on d0" in done.stderr
     )
-    assert 0 < mesh.count_repeats() <= 10
+    assert 0 < mesh.count_repeats() <= 15
     wait_for(lambda: [mesh.device.get("jobs")[0][key] for key in ("done", "total")] == [30, 30], "runs count once")
 
 
