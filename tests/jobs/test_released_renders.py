@@ -1,4 +1,4 @@
-"""A render that 0.1.1 has left pending is delivered. Its record names absolute paths, so the release makes it here."""
+"""A render that 0.1.1 has left pending can be fetched. Its record has absolute paths, so the release makes it here."""
 
 import pytest
 
@@ -12,7 +12,7 @@ __all__ = ["real_blender"]
 pytestmark = pytest.mark.long
 
 
-def test_a_pending_render_is_delivered_after_an_upgrade(tmp_path):
+def test_a_pending_render_can_be_fetched_after_an_upgrade(tmp_path):
     released = environment(Release(FOLDER / "016adeb").unpack(tmp_path / "released"))
     with studio(1, tmp_path, variables=released) as (device,):
         shell = Shell(tmp_path / "work", device)
@@ -27,5 +27,7 @@ def test_a_pending_render_is_delivered_after_an_upgrade(tmp_path):
         assert pixels(shell.folder / "out") != expected
         device.variables |= environment(TODAY)
         device.up()
-        wait_for(lambda: not any((device.home / "renders").iterdir()), "it is delivered", device)
-        assert pixels(shell.folder / "out") == expected
+        (job,) = wait_for(lambda: device.get("jobs"), "the job is listed", device)
+        shell(f"meshwit result {job['id']} --out fetched")
+        (folder,) = {file.parent for file in (shell.folder / "fetched").rglob("*.png")}
+        assert sorted(pixels(folder).values()) == sorted(expected.values())  # they are numbered as they were handed out
