@@ -16,6 +16,9 @@ PAGE_ITEMS_MAX: Final = 10_000
 WATCHED_MAX: Final = 256
 """Running items whose output one request returns."""
 
+_Number = Annotated[int, msgspec.Meta(ge=-(2**62), le=2**62)]
+"""Requests are passed on to the leader, in a format that has no larger numbers."""
+
 
 class ItemView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """One item.
@@ -52,7 +55,7 @@ class ItemQuery(msgspec.Struct, frozen=True):
     """Asks for a part of the list, which is ordered by state, step and number."""
 
     state: ItemStatus | None = None
-    step: int | None = None
+    step: _Number | None = None
     offset: Annotated[int, msgspec.Meta(ge=0, le=1_000_000)] = 0
     limit: Annotated[int, msgspec.Meta(ge=0, le=PAGE_ITEMS_MAX)] = 100
 
@@ -76,15 +79,15 @@ class ItemChange(msgspec.Struct, frozen=True):
     """Requeues or skips an item. `step` is needed only if the number is ambiguous."""
 
     action: ItemAction
-    number: int
-    step: int | None = None
+    number: _Number
+    step: _Number | None = None
 
 
 class OutputQuery(msgspec.Struct, frozen=True):
     """Asks for the output of an item; without a cursor, for its end."""
 
-    number: int
-    step: int | None = None
+    number: _Number
+    step: _Number | None = None
     cursor: OutputCursor | None = None
 
 
