@@ -31,13 +31,17 @@ from meshwit.client.jobs.results import JobResults, collect, describe_conflicts
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.compiled_script import Block, CheckedJob, CompiledScript
 from meshwit.lang.diagnostics import ScriptError
+from meshwit.lazy import lazy_module
 from meshwit.model.delivery import JobKind
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobView
+from meshwit.peer.control.runtime_file import home_folder
 from meshwit.peer.control.views import SCHEDULED, UNFINISHED
 from meshwit.peer.delivery.file_notes import read_notes
 from meshwit.peer.delivery.messages import delivery_folder
 from meshwit.peer.protocol.job_script import JobScript
+
+_stored_renders = lazy_module("meshwit.client.render.stored_renders")
 
 LED_WITHIN_S = 30.0
 RESUMED_WITHIN_S = 12.0
@@ -110,6 +114,13 @@ def _follow(
             return _report_detached(view, options)
         for line in () if options.quiet else watching.notes_before(view.elapsed_s, view.id):
             print(line, file=sys.stderr)
+        stored_render = home_folder(home) / "renders" / f"{view.id}.json"
+        if outcome.state is JobState.COMPLETED and stored_render.exists():
+            with report_peer_errors():
+                code: ExitCode = _stored_renders.save_stored_render(
+                    stored_render, outcome, options.given_out, as_json=options.as_json
+                )
+            return code
         if view.kind == JobKind.SCRIPT and not view.program and outcome.state is not JobState.HELD:
             write_folder(client, view, options)
         job = script.job or _placeholder_script(view.name, outcome)

@@ -29,5 +29,6 @@ def test_a_pending_render_can_be_fetched_after_an_upgrade(tmp_path):
         device.up()
         (job,) = wait_for(lambda: device.get("jobs"), "the job is listed", device)
         shell(f"meshwit result {job['id']} --out fetched")
-        (folder,) = {file.parent for file in (shell.folder / "fetched").rglob("*.png")}
-        assert sorted(pixels(folder).values()) == sorted(expected.values())  # they are numbered as they were handed out
+        assert pixels(shell.folder / "fetched") == expected
+        shell(f"meshwit result {job['id']}")
+        assert pixels(shell.folder / "out") == expected

@@ -15,7 +15,7 @@ from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.render.delivered_frames import FRAMES_FILE, DeliveredFrames
 from meshwit.client.render.frame_saving import rank_last
 from meshwit.client.render.render_output import RenderOutput
-from meshwit.client.render.render_report import RenderSummary, report_failure, summarize
+from meshwit.client.render.render_report import RenderSummary, summarize
 from meshwit.client.render.scene_inputs import first_line
 from meshwit.model.display_text import sanitize
 from meshwit.outcome import JobState
@@ -48,11 +48,7 @@ def deliver(job: RecordedJob, out: Path | None) -> None:
 def report(job: RecordedJob, *, as_json: bool) -> ExitCode:
     """See `KindDelivery`."""
     summary = _summaries.get(job) or _summarize_records(job)
-    for file in () if as_json else summary.files:
-        console.show(sanitize(file))
-    for number in (failed := dict(sorted(summary.failed.items()))):
-        report_failure(number, failed)
-    summary.show(as_json=as_json)
+    summary.show_results(as_json=as_json)
     if summary.problem:
         console.say(f"{summary.problem}; to render the rest: meshwit resume {job.id}")
     elif summary.total:

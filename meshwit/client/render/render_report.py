@@ -72,6 +72,16 @@ class RenderSummary(NamedTuple):
         """Print the last line of a render that is complete."""
         console.say(format_closing(count_text(self.total, "frame"), spent))
 
+    def show_results(self, *, as_json: bool) -> None:
+        """As `show`, after the files and the failed frames, for a command that has not reported them as they came."""
+        if not as_json:
+            for file in self.files:
+                console.show(sanitize(file))
+        failed = dict(sorted(self.failed.items()))
+        for number in failed:
+            report_failure(number, failed)
+        self.show(as_json=as_json)
+
     def show(self, *, as_json: bool) -> None:
         """Print the notes, and the object of `--json`."""
         notes = self.list_notes()
