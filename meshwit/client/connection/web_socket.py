@@ -1,5 +1,6 @@
 """The WebSocket connection to the local peer's control API."""
 
+import contextlib
 from typing import TYPE_CHECKING, Final
 
 from meshwit.lazy import lazy_module
@@ -78,7 +79,8 @@ class WebSocket:
         except exceptions.WebSocketException as reason:
             raise ConnectionResetError(str(reason)) from None
         # Without this, `send` waits forever for a peer that has stopped reading, and holds up the pings too.
-        self._connection.socket.settimeout(SILENCE_S)
+        with contextlib.suppress(OSError):  # the peer has closed the connection already, which `recv` reports
+            self._connection.socket.settimeout(SILENCE_S)
 
     def send(self, message: bytes) -> None:
         """Send a message. Raises ClosedError."""
