@@ -4,7 +4,8 @@ A gate names the devices that must get work. Tasks on any other device, such as 
 task has passed it and ended on each named one. They keep their slots busy meanwhile, so nothing is taken back. The job
 needs more tasks than those slots, so give the devices a fixed number with `--slots`.
 
-Tasks reach a gate by TCP, because meshwit would react to a file that they share.
+Tasks reach a gate by TCP, because meshwit would react to a file that they share. A flag is simpler: a task waits
+until the test raises it on that device.
 """
 
 import contextlib
@@ -123,3 +124,22 @@ def serve_gates(devices: Sequence[Device]) -> Iterator[Gates]:
         finally:
             gates.shutdown()
     assert not gates.missed, f"tasks waited in vain for {sorted(gates.missed)}"
+
+
+def wait_for_flag(name: str) -> str:
+    """Return a shell command that ends when a flag is raised, which is when an abstract socket has its name.
+
+    A file would make a view repeat the run that found it absent. The list's path is spelled with escapes, because a
+    program that names one outside its folder stays on the caller's device.
+    """
+    return rf'until grep -q @{name}$ $(printf "\057proc\057net\057unix"); do sleep 0.1; done'
+
+
+@contextlib.contextmanager
+def raise_flag(device: Device, name: str) -> Iterator[None]:
+    """Let the tasks on a device pass `wait_for_flag`."""
+    with device.host.entered():
+        flag = socket.socket(socket.AF_UNIX)
+    with flag:
+        flag.bind(f"\0{name}")
+        yield

@@ -3,22 +3,17 @@
 import contextlib
 import itertools
 import json
-import socket
 import sys
 
 import pytest
 
+from tests.gates import raise_flag, wait_for_flag
 from tests.jobs.item_requests import await_item, await_job, await_output, list_items
 from tests.mesh.devices import wait_for
 from tests.programs.hosts import Shell, separate_hosts
 
 pytestmark = pytest.mark.long
 STEERABLE = ["requeue", "skip"]
-WAIT = "until grep -q @{gates}-$1$ $(echo %proc%net%unix | tr % '\\057'); do sleep 0.1; done"
-"""A gate is open while an abstract socket has its name. A file would make a view repeat the run that found it absent.
-
-The path is spelled with %, because a program that names one outside its folder stays on the caller's device.
-"""
 
 
 @pytest.fixture(scope="module")
@@ -43,13 +38,13 @@ class Scene:
 
     def program(self, before, after):
         file = self.shell.folder / "work"
-        file.write_text(f"#!/bin/sh\n{before}\n{WAIT.format(gates=self.gates.name)}\n{after}\n")
+        waiting = wait_for_flag(f"{self.gates.name}-$1")
+        file.write_text(f"#!/bin/sh\n{before}\n{waiting}\n{after}\n")
         file.chmod(0o755)
 
     def open(self, *gates):
         for gate, device in itertools.product(set(gates) - self._open_gates, (self.home, self.other)):
-            with device.host.entered():
-                self._sockets.enter_context(socket.socket(socket.AF_UNIX)).bind(f"\0{self.gates.name}-{gate}")
+            self._sockets.enter_context(raise_flag(device, f"{self.gates.name}-{gate}"))
         self._open_gates.update(gates)
 
     def start(self, line):

@@ -1,10 +1,9 @@
 """A standby without any programs continues with those that the first runs have used."""
 
-import socket
-
 import pytest
 
 from tests.file_view.user_hosts import desk_of
+from tests.gates import raise_flag, wait_for_flag
 from tests.jobs.job_kinds import OwnProgram, read_files
 from tests.jobs.laptop_mesh import OPTIONS, TOMORROW, LaptopMesh
 
@@ -46,16 +45,12 @@ def test_a_program_that_no_run_has_reached_yet(is_bare, late):
     with desk_of(2, *OPTIONS, prepare=lambda desk: desk.configure(desk.devices[1], is_bare=is_bare)) as desk:
         mesh = LaptopMesh(desk.devices, desk.shell)
         shell = mesh.shell()
-        # The gate is an abstract socket. Its list is spelled with escapes, or the path would keep the job at home.
-        waiting = r'until grep -q @late-gate $(printf "\057proc\057net\057unix"); do sleep 1; done'
+        waiting = wait_for_flag("late")
         submitted = shell(f"echo a > a; echo b > b; each --detach '{waiting}; {late}' ::: a b")
         assert ("may be switched off" if is_bare else "keep this device on") in submitted.stderr
         mesh.switch_off()
         job = submitted.stdout.strip()
-        with mesh.box.host.entered():
-            gate = socket.socket(socket.AF_UNIX)
-        with gate:
-            gate.bind("\0late-gate")
+        with raise_flag(mesh.box, "late"):
             view = mesh.wait(job, lambda view: view["state"] in ("held", "completed"), mesh.box)
         assert view["state"] == "completed", view["held_question"]
         mesh.switch_on()

@@ -114,10 +114,8 @@ def test_update_joins_two_protocols(tmp_path, monkeypatch):
             done = first.run(*command)
             assert done.returncode and f"uses protocol {PROTOCOL} " in done.stderr and "meshwit down" in done.stderr
         programs = Path(first.python).parent
-        for line, code in (
-            ("meshwit undo touching", 1),
-            ("meshwit-cc gcc -c n.c", 0),
-        ):  # these need no peer
+        without_peer = {"meshwit undo touching": 1, "meshwit-cc gcc -c n.c": 0}
+        for line, code in without_peer.items():
             assert f"uses protocol {PROTOCOL} " in shell(f"{programs}/{line}", code).stderr
         assert shell.files().keys() == {"n.c", "n.o"}
         metadata = find_installed(first, "meshwit-*.dist-info/METADATA")
