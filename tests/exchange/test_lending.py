@@ -12,6 +12,7 @@ import pytest
 from PIL import Image
 
 from meshwit.bench.cores import ALL_CORES
+from meshwit.blob import Blob
 from meshwit.client.render.package_setup import set_up_blender
 from meshwit.lang.check.checker import compile_script
 from meshwit.model.outsiders import outsider_id
@@ -269,6 +270,7 @@ def test_blender_renders_the_same_pixels_and_runs_no_scripts(in_lab, monkeypatch
         task = invoke("Render.SceneShot", constant(scene), constant(1), ITEM, constant([]))
         step = borrower.open(task, SceneSettingsValue(), SceneSettingsValue(scripts=True), cores=ALL_CORES)
         shot = await borrower.outcome(step)
+        assert isinstance(shot, Blob), shot.message
         assert "only on devices of its owner" in (await borrower.outcome(step)).message
         assert "does not lend for activities" in (await borrower.run(ITEM)).why
         if tier == "bubblewrap":

@@ -1,6 +1,7 @@
 """Decide what borrowers see of this device: the sandbox, the offer, and the paths in messages."""
 
 import json
+import os
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -22,6 +23,8 @@ from meshwit.system.sandbox.policy import SandboxLimits, is_within, python_paths
 
 _USER_LISTS: Final = ("/etc/passwd", "/etc/group")
 _GPU_FEATURES: Final = ("eevee", "workbench")
+_SYCL_SETTINGS: Final = "SYCL_CONFIG_FILE_NAME", os.devnull
+"""Without it, Blender's library for Intel GPUs looks for that file through `/proc/self`, and aborts under Landlock."""
 _PUBLIC_CAPABILITIES: Final = ("os", "arch", "python")
 
 
@@ -58,7 +61,7 @@ def find_lent_software(home: Path, limits: SandboxLimits | None) -> LentSoftware
             features = tuple(each for each in blender.features if each not in _GPU_FEATURES)
             command = blender.command if blender.is_package else (str(program),)
             blenders.append(installations.Blender(blender.version, features, command))
-    variables = ((installations.SURVEYED_VARIABLE, json.dumps(blenders)),)
+    variables = ((installations.SURVEYED_VARIABLE, json.dumps(blenders)), _SYCL_SETTINGS)
     sandbox = replace(sandbox, readable=tuple(readable), variables=variables)
     return LentSoftware(sandbox, installations.blender_capabilities(blenders) or {})
 
