@@ -1,22 +1,17 @@
 """A lock between processes that the system releases when its holder dies.
 
-It locks a descriptor of its own, because `filelock.FileLock` releases its locks in an exit handler, while the threads
-of a peer may still be writing.
+The package `filelock` does not fit. On Windows it locks a file's first byte, which then cannot be read, so it cannot
+replace `SYSTEM.try_lock`. And with both in use, their locks would not exclude each other.
 """
 
 import errno
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from meshwit.lazy import lazy_module
 from meshwit.peer.trust.errors import TrustError
+from meshwit.system import SYSTEM
 from meshwit.system.disks.descriptors import open_descriptor
-
-if TYPE_CHECKING:
-    import filelock
-else:
-    filelock = lazy_module("filelock")
 
 LOCK_FILE: Final = "lock"
 """In the folder of a profile."""
@@ -38,7 +33,7 @@ class FileLock:
             hint = "set MESHWIT_HOME to another folder" if protected else "does it belong to another user?"
             raise TrustError(f"{path} cannot be opened ({error.strerror})", hint) from error
         try:
-            if filelock.lock_descriptor(handle, blocking=False):
+            if SYSTEM.try_lock(handle):
                 return cls(handle)
         except OSError as error:
             os.close(handle)
