@@ -89,7 +89,7 @@ def test_attack_outsider_datagrams():
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as raw:
                 good = sealer(A, NEW).seal(DatagramKind.GOSSIP, b"good")
                 shortest = b"x" if IS_WINDOWS else b""  # there, asyncio drops an empty one
-                for datagram in (shortest, b"junk", os.urandom(1400), os.urandom(1500), good[:-1] + b"\0", good, good):
+                for datagram in (shortest, b"junk", bytes(1400), bytes(1500), good[:-1] + b"\0", good, good):
                     raw.sendto(datagram, there)
             await other.until(lambda: other.datagrams.stats().messages_in == 8)
             assert [payload for _, _, payload in other.got] == [b"good"]
