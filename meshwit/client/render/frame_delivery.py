@@ -5,15 +5,13 @@ from pathlib import Path
 from typing import Final
 from weakref import WeakKeyDictionary
 
-import msgspec
-
 from meshwit.blob import Blob
 from meshwit.client import console
 from meshwit.client.delivery.recorded_job import RecordedJob, RedoneItem
 from meshwit.client.delivery.recorded_time import read_time
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.render.delivered_frames import FRAMES_FILE, DeliveredFrames
-from meshwit.client.render.frame_saving import rank_last
+from meshwit.client.render.frame_saving import redirect_frames
 from meshwit.client.render.render_output import RenderOutput
 from meshwit.client.render.render_report import RenderSummary, summarize
 from meshwit.client.render.scene_inputs import first_line
@@ -90,8 +88,7 @@ def read_frames(job: RecordedJob, details: RenderDetails) -> Iterator[FrameResul
 
 def _open_copy(job: RecordedJob, out: Path) -> RenderOutput:
     details = job.read_details(RenderDetails)
-    work = rank_last(msgspec.structs.replace(details.work, out=str(out.absolute())))
-    output = RenderOutput(msgspec.structs.replace(details, work=work, baseline=None), job.id)
+    output = RenderOutput(redirect_frames(details, out), job.id)
     output.announce_replaced(details.numbers)
     return output
 

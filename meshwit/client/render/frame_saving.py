@@ -19,7 +19,7 @@ from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.render.delivered_frames import DeliveredFrame
 from meshwit.model.display_text import count_text, one_line
 from meshwit.plugins.blender.frame_paths import FrameOrigin, RenderedFrames, file_version
-from meshwit.plugins.blender.render_work import OutputBaseline, Work
+from meshwit.plugins.blender.render_work import OutputBaseline, RenderDetails, Work
 from meshwit.workspace.commits.journal_folders import hold_lock, lock_path
 from meshwit.workspace.commits.undoable_files import UndoableFiles
 from meshwit.workspace.paths import have_same_start
@@ -29,6 +29,12 @@ def rank_last(work: Work, requested_at: float | None = None) -> Work:
     """Rank a render after all that have written to its folder, whatever their clocks."""
     order = max(requested_at or time.time(), RenderedFrames(work.folder, "").latest_order + 0.001)
     return msgspec.structs.replace(work, order=order)
+
+
+def redirect_frames(details: RenderDetails, out: Path) -> RenderDetails:
+    """Return the details for a copy in `out`, which replaces the files there."""
+    work = rank_last(msgspec.structs.replace(details.work, out=str(out.absolute())))
+    return msgspec.structs.replace(details, work=work, baseline=None)
 
 
 class FrameSaver:

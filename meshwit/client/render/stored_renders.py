@@ -8,7 +8,7 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
-from meshwit.client.render.frame_saving import rank_last
+from meshwit.client.render.frame_saving import redirect_frames
 from meshwit.client.render.render_output import RenderOutput
 from meshwit.client.render.render_report import summarize
 from meshwit.files.blob_store import BlobStore, user_folder
@@ -58,5 +58,4 @@ def _read_details(file: Path, out: Path | None) -> RenderDetails:
     details = msgspec.structs.replace(details, reused=RenderOutput(details).store_waiting_frames(stored.numbers))
     if out is None:
         return details
-    work = rank_last(msgspec.structs.replace(stored.work, out=str(out.absolute())))
-    return msgspec.structs.replace(details, work=work, baseline=None)
+    return redirect_frames(details, out)
