@@ -206,6 +206,35 @@ def test_input_that_could_not_be_read_is_reported(job, disturb, named, is_missed
     assert ("in/b" in survey.describe_unsent()) == is_missed
 
 
+@pytest.mark.parametrize("is_by_job", [True, False])
+@pytest.mark.parametrize("content", [None, b"old\nnew\n"], ids=["removed", "extended"])
+def test_input_that_the_job_changes_during_the_survey_goes_with_its_changes(job, content, is_by_job):
+    write(job.home / "a", b"a")
+    write(job.home / "log", b"old\n")
+    log = ChangeLog(job.base / "home.log", job.home, job.store, may_omit=True)
+
+    def change(done, _):
+        if done > 1:
+            return
+        if content is None:
+            os.remove(job.home / "log")
+        else:
+            write(job.home / "log", content)
+        if is_by_job:
+            entry = PathEntry(EntryKind.ABSENT) if content is None else PathEntry(EntryKind.APPENDED, b"new\n")
+            log.append(LoggedSet(ChangeSet(changes={b"log": entry})))
+
+    survey = ManifestSurvey(FolderManifest(os.fsencode(job.home.as_posix()), [b"a", b"log"]), job.store, [], 100)
+    job.first = ChangeSet(base=store_manifest(survey.take(change), job.store))
+    unsent = survey.describe_unsent(log.recapture(skipped=b""))
+    state = job.fold(logged.change_set for logged in LogReader(log.file).read())
+    away = lay_out(state, job.base / "away", job.store, with_software=False)
+    if is_by_job:
+        assert not unsent and not away.unsent and read_all(away.folder) == read_all(job.home)
+    else:
+        assert unsent.startswith("log ") and b"log" in away.unsent
+
+
 def created(name, text, modified_ns=1_700_000_000_123_456_789):
     return ChangeSet(changes={name: PathEntry(EntryKind.FILE, text, 0o644, len(text), modified_ns)})
 

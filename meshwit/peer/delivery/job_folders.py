@@ -270,13 +270,14 @@ class JobFolders:
         log = ChangeLog(setup.log, setup.folder, self._store, may_omit=True)
         # Only what is in a set counts as an output for `meshwit result --out`.
         outputs = (os.fsencode(path) for path in earlier if not os.path.isabs(path))
-        stamp = await asyncio.to_thread(log.capture_late, outputs)
+        captured = await asyncio.to_thread(log.capture_late, outputs)
         survey = await asyncio.to_thread(
             ManifestSurvey, manifest, self._store, self._sending.list_private_folders(), self._find_room()
         )
         taken = await asyncio.to_thread(survey.take, pace)
-        await leaders.evaluate(running, recapture_changes, stamp)
-        terms = await asyncio.to_thread(lambda: add_manifest(terms, taken, self._store, survey.describe_unsent()))
+        logged = await leaders.evaluate(running, recapture_changes, captured.stamp)
+        unsent = await asyncio.to_thread(survey.describe_unsent, logged)
+        terms = await asyncio.to_thread(add_manifest, terms, taken, self._store, unsent)
         if running.ended.is_set():
             raise InterruptedError("the job has ended")
         spec = msgspec.structs.replace(spec, delivery=terms)

@@ -97,10 +97,10 @@ class TaskFolder:
         for step in running:
             self.open_step(step)
 
-    def recapture(self, skipped: bytes) -> None:
+    def recapture(self, skipped: bytes) -> list[bytes]:
         """See `ChangeLog.recapture`. Only here does it never coincide with the commit of a run."""
         assert self._log is not None
-        self._log.recapture(skipped)
+        return self._log.recapture(skipped)
 
     def open_step(self, step: StepRun) -> None:
         """Prepare for a step of a job whose changes are logged."""

@@ -114,10 +114,10 @@ def set_logging(leader: JobLeader, setup: FolderSetup | None) -> tuple[list[str]
     return leader.list_changed_files()
 
 
-def recapture_changes(leader: JobLeader, skipped: bytes) -> None:
+def recapture_changes(leader: JobLeader, skipped: bytes) -> list[bytes]:
     """See `TaskFolder.recapture`."""
     assert leader.folder is not None
-    leader.folder.recapture(skipped)
+    return leader.folder.recapture(skipped)
 
 
 def await_last_runs(leader: JobLeader) -> None:

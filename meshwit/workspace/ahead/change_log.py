@@ -214,8 +214,8 @@ class ChangeLog:
         is_carried: bool = False,
         withheld: Container[bytes] = (),
         is_ignored: Callable[[str], bool] = lambda _: False,
-    ) -> bytes:
-        """Add a set with the present state of paths that were changed in the folder itself, and return its stamp.
+    ) -> ChangeSet:
+        """Add a set with the present state of paths that were changed in the folder itself, and return it.
 
         Args:
             withheld: files whose content must not leave the destination.
@@ -235,19 +235,23 @@ class ChangeLog:
         if changes or is_incomplete:
             with self.locked():
                 self.append(LoggedSet(change_set), changes)
-        return change_set.stamp
+        return change_set
 
-    def capture_late(self, paths: Iterable[bytes]) -> bytes:
+    def capture_late(self, paths: Iterable[bytes]) -> ChangeSet:
         """Act as `capture`, but obey the ignore file, since these paths may also hold what the job has not written."""
         return self.capture(paths, is_ignored=FolderListing(self.folder, Audience.OWNER).is_ignored)
 
-    def recapture(self, skipped: bytes) -> None:
+    def recapture(self, skipped: bytes) -> list[bytes]:
         """Capture again what the sets so far have changed in the folder, except the set with this stamp.
 
         A manifest that was taken meanwhile may or may not include their effects, so an append could count twice.
+
+        Returns:
+            The paths whose state the log now holds, so that the manifest need not.
         """
         sets = (logged.change_set for logged in LogReader(self.file).read() if logged.change_set.stamp != skipped)
-        self.capture_late(path for change_set in sets for path in change_set.changes if not path.startswith(b"/"))
+        captured = self.capture_late(path for each in sets for path in each.changes if not path.startswith(b"/"))
+        return [path for path, change in captured.changes.items() if change.kind is not EntryKind.OMITTED]
 
     def _read(self, path: bytes, is_ignored: Callable[[str], bool]) -> PathEntry:
         file = self.folder / os.fsdecode(path)

@@ -205,13 +205,17 @@ class ManifestSurvey:
             on_progress(done := done + status.st_size, total)
         return msgspec.structs.replace(self._earlier, entries=dict(sorted(entries.items())), orders=self._orders)
 
-    def describe_unsent(self) -> str:
-        """Say which of the files that the job names `take` has left out; empty if it has left out none."""
+    def describe_unsent(self, logged: Iterable[bytes] = ()) -> str:
+        """Say which of the files that the job names `take` has left out; empty if it has left out none.
+
+        Args:
+            logged: paths that the job has changed during `take`, and that go with its changes instead.
+        """
         if left := self.left_out:
             files = f"{count_text(len(left), 'file')} of {size_text(sum(left.values()))}"
             return f"only {size_text(self._room)} can be sent ahead, without {files}, such as {display_path(min(left))}"
-        if self._unread:
-            return f"{display_path(min(self._unread))} could not be read completely, or changed while it was read"
+        if unread := self._unread.difference(logged):
+            return f"{display_path(min(unread))} could not be read completely, or changed while it was read"
         named = (path + b"/" * self._file(path).is_dir() for path in self._named - {b"."})
         ignored = (path for path in named if self._is_ignored(os.fsdecode(path)))
         first = min(ignored, default=None)
