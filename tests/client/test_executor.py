@@ -423,6 +423,26 @@ def test_map_bounds_read_ahead_of_infinite_input():
     results.close()
 
 
+@pytest.mark.parametrize("kind", [list, iter])
+def test_map_goes_on_behind_a_long_call(executor, tmp_path, kind):
+    def call(number):
+        (tmp_path / str(number)).touch()
+        deadline = time.monotonic() + PATIENCE_S
+        while number == 0 and not (tmp_path / "299").exists() and time.monotonic() < deadline:
+            time.sleep(0.01)
+        return (tmp_path / "299").exists()
+
+    results = list(executor.map(call, kind(range(300))))
+    assert results[0] and len(results) == 300
+
+
+def test_map_times_out_while_it_reads_ahead(executor, tmp_path):
+    results = executor.map(importable.held_until, [str(tmp_path / "go"), *[str(tmp_path)] * 300], timeout=0.5)
+    with pytest.raises(TimeoutError):
+        next(results)
+    (tmp_path / "go").touch()
+
+
 def test_map_reads_few_large_items_ahead(monkeypatch):
     monkeypatch.setattr("meshwit.client.executor.executor.AHEAD_SHARE_MAX", 1e-9)
     read = []

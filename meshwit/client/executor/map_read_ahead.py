@@ -6,7 +6,7 @@ import time
 import warnings
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from itertools import chain, islice
 from types import GeneratorType
 from typing import Any, Final
@@ -23,6 +23,8 @@ AHEAD_MAX: Final = 4096
 AHEAD_MIN: Final = 4
 CHUNK: Final = 64
 CHUNK_MAX: Final = 1024
+_REFILL_S: Final = 0.1
+"""How often a consumer that waits for a result looks whether the slots need more calls."""
 
 type Submit = Callable[[FlatCalls, int, bool], list[Future[Any]]]
 type SubmitGroup = Callable[[FlatCalls, int], CallGroup | None]
@@ -103,8 +105,9 @@ class MapRun:
                 if isinstance(ahead[0], CallGroup):
                     yield from self._values_of(ahead[0], timeout)
                 else:
+                    left_s = timeout if ahead[0].done() else self._supply_slots(ahead[0], timeout)
                     self._taken += 1
-                    yield session.waited(ahead.popleft(), timeout)  # type: ignore[arg-type]  # keeps no reference
+                    yield session.waited(ahead.popleft(), left_s)  # type: ignore[arg-type]  # keeps no reference
                 if not ahead:
                     self._fill(self._look_ahead)
         finally:
@@ -113,6 +116,21 @@ class MapRun:
                 future.cancel()
             if self._progress is not None:
                 self._progress.close()
+
+    def _supply_slots(self, awaited: Future[Any], timeout: float | None) -> float | None:
+        """Until a call ends, read further whenever all calls have been sent. Returns what is left of the timeout.
+
+        Otherwise slots would idle behind one long call, and in a mesh that has more of them than `CHUNK`.
+        """
+        ends_at = time.monotonic() + (math.inf if timeout is None else timeout)
+        while self.more and self._look_ahead < AHEAD_MAX and (left_s := ends_at - time.monotonic()) > 0:
+            if awaited.done() or wait([awaited], min(_REFILL_S, left_s)).done:
+                break
+            last = self._ahead[-1]
+            if isinstance(last, Future) and (last.running() or last.done()):
+                self._look_ahead = min(AHEAD_MAX, self._look_ahead * 2)
+                self._fill(self._look_ahead - (self._submitted - self._taken))
+        return None if timeout is None else max(0.0, ends_at - time.monotonic())
 
     def _values_of(self, group: CallGroup, timeout: float | None) -> list[Any]:
         session.waited(group.future, timeout)
