@@ -57,13 +57,13 @@ class Device:
         self.home.parent.mkdir(parents=True)
         self.remember_scores()
 
-    def remember_scores(self) -> None:
+    def remember_scores(self, slowdown: float = 1.0) -> None:
         """As if it had been measured before: probes would keep the machine that runs the tests busy."""
         cache = self.cache / "bench"
         cache.mkdir(parents=True, exist_ok=True)
         measured = Measured(
-            single_per_s=350.0,
-            all_per_s=700.0,
+            single_per_s=350.0 / slowdown,
+            all_per_s=700.0 / slowdown,
             memory_gb_s=20.0,
             disk_mb_s=1000.0,
             gpu_tflops=0.0,

@@ -174,6 +174,8 @@ class RemoteStream(Stream):
             self._sizes.update(dict.fromkeys(range(first, first + len(entries)), item_bytes))
             self._bytes_out += item_bytes * len(entries)
             direct, self.direct = self.direct, 0
+            if len(self._waiting) != self._report.waiting:
+                self._report = replace(self._report, waiting=len(self._waiting))
             if report := (None if self._report is self._reported else self._report):
                 self._report = self._reported = replace(report, notes=(), labels={}, errors=())
             if labels := {number: entry.label for number, entry in enumerate(entries, first) if entry.label}:

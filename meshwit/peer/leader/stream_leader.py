@@ -136,7 +136,7 @@ class StreamLeader(Leader):
         self._closed = False
         self._committed: set[int] = set()
         self._shown_numbers = array("q")
-        self._expected = self._failed = self._uncounted = 0
+        self._expected = self._failed = self._uncounted = self._waiting_at_caller = 0
         self._uncounted_by: dict[str, int] = {}
         self._progress = StepProgress(1, 0.0, 0)
         self._report_due: float | None = None
@@ -215,7 +215,7 @@ class StreamLeader(Leader):
         """Add the caller's counts to the progress, and its notes to the log."""
         if self.state is JobState.RUNNING:
             self._expected, self._failed, self._uncounted = report.total, report.failed, report.uncounted
-            self._uncounted_by = report.uncounted_by
+            self._uncounted_by, self._waiting_at_caller = report.uncounted_by, report.waiting
             self._label(report.labels)
             for label, error in report.errors:
                 self.items.overrule(label, error)
@@ -406,6 +406,16 @@ class StreamLeader(Leader):
         if peers and self._for_program:
             self._notify(events.PeersLeftOut(at=now - self._started, activity=self._step.activity, peers=peers))
 
+    def _count_coming(self, arrived: int) -> int:
+        """The number of items that the scheduler has yet to get, of which some have `arrived` here.
+
+        Only a few items per slot are in flight. A much slower device would never be worth one of so few.
+        """
+        if self._closed:
+            return arrived
+        announced = self._expected + self._uncounted - self._step.total
+        return max(announced, arrived, self._waiting_at_caller)  # the caller's last report preceded these arrivals
+
     def _advance(self, now: float) -> list[Effect]:
         if self._dispatcher.steps and (reason := self._dispatcher.why_unrunnable(self._step)):
             self._fail(reason, now)
@@ -414,8 +424,7 @@ class StreamLeader(Leader):
             if self._queue and room > 0:
                 items = [self._queue.popleft() for _ in range(min(room, len(self._queue)))]
                 self._allow_for_size(items)
-                unsent = 0 if self._closed else self._expected + self._uncounted - self._step.total
-                self._step.scheduler.expect_items(max(unsent, len(items) + len(self._queue)))
+                self._step.scheduler.expect_items(self._count_coming(len(items) + len(self._queue)))
                 self._dispatcher.apply_effects(self._step, self._step.append(items, now), now)
                 self._report_soon(now)
             self._verify(now)

@@ -38,7 +38,7 @@ class StreamNeeds(msgspec.Struct, frozen=True):
 
 
 class StreamReport(msgspec.Struct, frozen=True):
-    """What only the caller knows about its stream, for the job's progress and log.
+    """What only the caller knows about its stream, for the job's progress, its log and its scheduler.
 
     Attributes:
         total: the number of items that it expects to send.
@@ -49,6 +49,7 @@ class StreamReport(msgspec.Struct, frozen=True):
         labels: of the items that are sent with it, by their numbers in the stream.
         errors: further items that it counts as failures.
         uncounted_by: the parts of `uncounted`, by the name of their device.
+        waiting: the number of items that it holds back until earlier ones have returned.
     """
 
     total: int = 0
@@ -58,6 +59,7 @@ class StreamReport(msgspec.Struct, frozen=True):
     labels: dict[int, ItemLabel] = {}
     errors: tuple[tuple[ItemLabel, str], ...] = ()
     uncounted_by: dict[str, int] = {}
+    waiting: int = 0
 
 
 def parse_needs(options: JobOptions, *, tasks_per_slot: int = 0) -> StreamNeeds | None:
