@@ -251,7 +251,8 @@ class ChangeLog:
         """
         sets = (logged.change_set for logged in LogReader(self.file).read() if logged.change_set.stamp != skipped)
         captured = self.capture_late(path for each in sets for path in each.changes if not path.startswith(b"/"))
-        return [path for path, change in captured.changes.items() if change.kind is not EntryKind.OMITTED]
+        unknown = EntryKind.OMITTED, EntryKind.FOLDER  # a folder that the manifest omits stays so
+        return [path for path, change in captured.changes.items() if change.kind not in unknown]
 
     def _read(self, path: bytes, is_ignored: Callable[[str], bool]) -> PathEntry:
         file = self.folder / os.fsdecode(path)

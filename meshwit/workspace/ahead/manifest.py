@@ -209,7 +209,7 @@ class ManifestSurvey:
         """Say which of the files that the job names `take` has left out; empty if it has left out none.
 
         Args:
-            logged: paths that the job has changed during `take`, and that go with its changes instead.
+            logged: paths whose state goes with the job's changes instead; see `ChangeLog.recapture`.
         """
         if left := self.left_out:
             files = f"{count_text(len(left), 'file')} of {size_text(sum(left.values()))}"
