@@ -81,7 +81,7 @@ class Stream(abc.ABC):
         self._flying: dict[int, Entry] = {}
         self._taken = 0
         """Items taken from the queue but not yet in `_flying`."""
-        self._next = self._followed = 0
+        self._next = self._followed = self._to_come = 0
         self.convert: Callable[[Any], Any] = lambda value: value
         """Converts a received value to the future's result, or raises its exception."""
         self.fault: Callable[[TaskFault], BaseException] = task_error
@@ -144,6 +144,8 @@ class Stream(abc.ABC):
         places: Iterable[int | None] = (),
         labels: Iterable[ItemLabel] = (),
         on_timed: Callable[[float], None] | None = None,
+        *,
+        to_come: int = 0,
     ) -> list[Future[Any]]:
         """Submit many items at little more than the cost of one. Raises RuntimeError.
 
@@ -152,9 +154,11 @@ class Stream(abc.ABC):
             places: their `map` indices, used to label task output.
             labels: their names in the job's list of items.
             on_timed: see `Entry`.
+            to_come: the number of items that the caller will submit after these.
         """
         numbered = zip(items, chain(places, repeat(None)), chain(labels, repeat(None)), strict=False)
         entries = [Entry(Future(), item, 0.0, place, label, on_timed) for item, place, label in numbered]
+        self._to_come = to_come
         (self._heir or self)._adopt(entries)
         return [entry.future for entry in entries]
 

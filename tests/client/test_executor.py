@@ -443,6 +443,42 @@ def test_map_times_out_while_it_reads_ahead(executor, tmp_path):
     (tmp_path / "go").touch()
 
 
+def test_slow_input_does_not_hold_back_a_result(executor, tmp_path):
+    gate, read = tmp_path / "go", []
+
+    def inputs():
+        yield str(gate)
+        for number in range(1, 1000):
+            read.append(number)
+            if number == 80:  # only read while the consumer waits
+                gate.touch()
+            if number >= 80:
+                time.sleep(1)
+            yield str(tmp_path)
+
+    results = executor.map(importable.held_until, inputs())
+    assert next(results) == str(gate) and len(read) < 120
+    results.close()
+
+
+@pytest.mark.parametrize("buffersize", [None, 1])
+def test_map_that_is_cancelled_keeps_its_running_call(tmp_path, buffersize):
+    executor, gate = meshwit.Executor(), tmp_path / "go"
+
+    def call(number):
+        (tmp_path / "begun").touch()
+        importable.held_until(str(gate))
+        return number
+
+    results = executor.map(call, range(1000), buffersize=buffersize)
+    importable.held_until(str(tmp_path / "begun"))
+    executor.shutdown(wait=False, cancel_futures=True)
+    threading.Timer(0.5, gate.touch).start()
+    assert next(results) == 0
+    with pytest.raises(CancelledError):
+        list(results)
+
+
 def test_map_reads_few_large_items_ahead(monkeypatch):
     monkeypatch.setattr("meshwit.client.executor.executor.AHEAD_SHARE_MAX", 1e-9)
     read = []

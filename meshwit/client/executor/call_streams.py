@@ -145,6 +145,7 @@ class CallSeries:
         copies: copy all arguments of later calls, even large arrays, since they may change before being sent.
         number: counts the caller's maps from 1; 0 until one of its calls is labelled.
         duration: learns from the tasks of a map, each of which makes `calls_per_task`.
+        to_come: the calls that a map will submit after the present ones, as far as that is known.
     """
 
     function: Callable[..., Any] | str
@@ -155,6 +156,7 @@ class CallSeries:
     number: int = 0
     duration: CallDuration = field(default_factory=CallDuration)
     calls_per_task: int = 1
+    to_come: int = 0
 
     def label(self, place: int | None, arguments: tuple[Any, ...] | None) -> ItemLabel:
         """The name of a call in the job's list of items. A single call has no place."""
@@ -297,7 +299,8 @@ class CallStreams:
         places = [places[at] for at in good] if places else ()
         labels = self._label(series, [calls[at] for at in good], places)
         on_timed = partial(series.duration.note, calls=series.calls_per_task) if places else None
-        submitted = iter(stream.submit_many([found[at] for at in good], places, labels, on_timed))
+        items = [found[at] for at in good]
+        submitted = iter(stream.submit_many(items, places, labels, on_timed, to_come=series.to_come))
         return [next(submitted) if isinstance(each, tuple) else each for each in found]
 
     def capture(self, series: CallSeries) -> None:
@@ -360,9 +363,8 @@ class CallStreams:
         count = counts.pop()
         items = [args[0] if count == 1 else args for args, _ in calls]
         stream = self._stream(CallForm(name, 0 if count == 1 else count), series.needs)
-        return stream.submit_many(
-            self._copy_items(items) if series.copies else items, places, self._label(series, calls, places)
-        )
+        items = self._copy_items(items) if series.copies else items
+        return stream.submit_many(items, places, self._label(series, calls, places), to_come=series.to_come)
 
     def call_pickled(self, call: bytes, buffers: list[memoryview], needs: StreamNeeds) -> Future[Any]:
         """Run a call that is already pickled. Raises RuntimeError once closed."""
@@ -442,9 +444,8 @@ class CallStreams:
         form = CallForm(BY_NAME, 3, requirement_for(module), NO_FUNCTION.format(package=module.partition(".")[0]))
         items = _named_items(series.function, calls)
         stream = self._stream(form, series.needs, series.snapshot)
-        return stream.submit_many(
-            self._copy_items(items) if series.copies else items, places, self._label(series, calls, places)
-        )
+        items = self._copy_items(items) if series.copies else items
+        return stream.submit_many(items, places, self._label(series, calls, places), to_come=series.to_come)
 
     def _all_streams(self) -> list[Stream]:
         return [*self._former, *(stream for _, stream in self._streams.values())]

@@ -30,7 +30,7 @@ from meshwit.client.executor.call_streams import NO_FUNCTION as NO_FUNCTION
 from meshwit.client.executor.call_streams import NO_PICKLE as NO_PICKLE
 from meshwit.client.executor.call_streams import Call, CallSeries, CallStreams
 from meshwit.client.executor.dependent_calls import DependentCalls, has_futures
-from meshwit.client.executor.map_read_ahead import MapRun
+from meshwit.client.executor.map_read_ahead import AHEAD_MAX, MapRun
 from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.client.jobs.option_keywords import BORROWING, read_job_options
 from meshwit.lazy import lazy_module
@@ -253,6 +253,8 @@ class Executor(ProcessPoolExecutor):
 
         def submit(calls: FlatCalls, first: int, may_change: bool) -> list[Future[Any]]:
             series.copies = may_change
+            if sizes and buffersize is None:  # otherwise the other devices could not go on during a slow one's call
+                series.to_come = max(0, min(AHEAD_MAX, min(sizes) - first - len(calls)))
             if not has_futures(calls.arguments):
                 return self._submit(series, [(each, {}) for each in calls], range(first, first + len(calls)))
             self._dependent.check_open()
@@ -279,11 +281,11 @@ class Executor(ProcessPoolExecutor):
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Stop accepting calls; `cancel_futures` cancels unsent ones."""
         self._preloading.cancel()
-        with self._lock:
-            runs = self._runs[:]
-            self._runs.clear()
-        for run in runs if not cancel_futures else ():
-            run.finish()
+        for run in self._take_runs():
+            if cancel_futures:
+                run.cancel()
+            else:
+                run.finish()
         self._dependent.close(partial(self._streams.close, cancel_waiting=cancel_futures), cancel=cancel_futures)
         if wait:
             self._dependent.wait()
@@ -294,9 +296,15 @@ class Executor(ProcessPoolExecutor):
         """Stop accepting calls and cancel all pending and running ones."""
         self._preloading.cancel()
         _open_executors.discard(self)
-        with self._lock:
-            self._runs.clear()
+        for run in self._take_runs():
+            run.cancel()
         self._dependent.close(self._streams.cancel, cancel=True)
+
+    def _take_runs(self) -> list[MapRun]:
+        with self._lock:
+            runs = self._runs[:]
+            self._runs.clear()  # in place: the executors of `options` share the list
+        return runs
 
     def terminate_workers(self) -> None:
         """The same as `cancel`, under the name that the standard library has."""

@@ -59,6 +59,7 @@ class MapRun:
         group: int = 0,
     ) -> None:
         self.more = True
+        self._is_cancelled = False
         self._arity = max(1, len(inputs))
         self._arguments = iter(inputs[0]) if len(inputs) == 1 else chain.from_iterable(zip(*inputs, strict=False))
         self._may_reuse = any(isinstance(each, GeneratorType) for each in inputs)
@@ -96,6 +97,10 @@ class MapRun:
             )
         self.more = False
 
+    def cancel(self) -> None:
+        """Submit no more calls. The results raise CancelledError where those would have begun."""
+        self._is_cancelled = True
+
     def results(self, timeout: float | None) -> Iterator[Any]:
         """The results in order. Raises the exception of a call, and TimeoutError."""
         ahead = self._ahead
@@ -105,7 +110,7 @@ class MapRun:
                 if isinstance(ahead[0], CallGroup):
                     yield from self._values_of(ahead[0], timeout)
                 else:
-                    left_s = timeout if ahead[0].done() else self._supply_slots(ahead[0], timeout)
+                    left_s = timeout if ahead[0].done() else self._wait_and_refill(ahead[0], timeout)
                     self._taken += 1
                     yield session.waited(ahead.popleft(), left_s)  # type: ignore[arg-type]  # keeps no reference
                 if not ahead:
@@ -117,19 +122,21 @@ class MapRun:
             if self._progress is not None:
                 self._progress.close()
 
-    def _supply_slots(self, awaited: Future[Any], timeout: float | None) -> float | None:
-        """Until a call ends, read further whenever all calls have been sent. Returns what is left of the timeout.
+    def _wait_and_refill(self, awaited: Future[Any], timeout: float | None) -> float | None:
+        """Wait for a call while inputs remain, and return what is left of the timeout.
 
-        Otherwise slots would idle behind one long call, and in a mesh that has more of them than `CHUNK`.
+        Whenever all calls have been sent, as many more are submitted. Otherwise slots would idle behind one long call,
+        and in a mesh that has more of them than `CHUNK`.
         """
         ends_at = time.monotonic() + (math.inf if timeout is None else timeout)
-        while self.more and self._look_ahead < AHEAD_MAX and (left_s := ends_at - time.monotonic()) > 0:
-            if awaited.done() or wait([awaited], min(_REFILL_S, left_s)).done:
-                break
-            last = self._ahead[-1]
-            if isinstance(last, Future) and (last.running() or last.done()):
-                self._look_ahead = min(AHEAD_MAX, self._look_ahead * 2)
-                self._fill(self._look_ahead - (self._submitted - self._taken))
+        wanted = 0
+        while self.more and not self._group and not awaited.done() and (left_s := ends_at - time.monotonic()) > 0:
+            if wanted:
+                wanted -= 1
+                self._fill(1)  # one at a time, since a slow input must not hold back the result or the timeout
+            elif wait([awaited], min(_REFILL_S, left_s)).not_done and _was_sent(self._ahead[-1]):
+                ahead = self._submitted - self._taken
+                wanted = max(0, min(ahead, AHEAD_MAX - ahead))
         return None if timeout is None else max(0.0, ends_at - time.monotonic())
 
     def _values_of(self, group: CallGroup, timeout: float | None) -> list[Any]:
@@ -163,8 +170,12 @@ class MapRun:
     def _fill(self, count: float) -> None:
         while self.more and (fitting := min(count, self._fitting - (self._submitted - self._taken))) > 0:
             some = self._next_group(int(min(fitting, self._group or CHUNK_MAX)))
-            self.more = bool(some)
-            if some:
+            self.more = bool(some) and not self._is_cancelled
+            if some and self._is_cancelled:
+                rest: Future[Any] = Future()
+                rest.cancel()
+                self._ahead.append(rest)
+            elif some:
                 group = self._submit_group(some, self._submitted) if self._group and not self._may_reuse else None
                 if self._group and group is None:
                     self._end_groups()
@@ -189,6 +200,10 @@ class MapRun:
 
     def _end_groups(self) -> None:
         self._group, self._groups_from = 0, 2 * self._submitted
+
+
+def _was_sent(call: Future[Any] | CallGroup) -> bool:
+    return isinstance(call, Future) and (call.running() or call.done())
 
 
 def estimate_bytes(argument: Any) -> int:

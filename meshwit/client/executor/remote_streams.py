@@ -127,6 +127,7 @@ class RemoteStream(Stream):
                     return
                 while self._has_room():
                     entries = self._take_unsent(max(1, min(ITEMS_MAX, ITEMS_BYTES // self._item_bytes)))
+                    self._report_waiting()
                     if not entries:
                         break
                     self._send(entries)
@@ -136,6 +137,15 @@ class RemoteStream(Stream):
                 if is_over:
                     self._connection.send(encode(CloseStream()))
                     return
+
+    def _report_waiting(self) -> None:
+        """Send the number of unsent items, rounded down to a power of two so that it seldom changes."""
+        with self._lock:
+            waiting = (1 << (len(self._waiting) + self._to_come).bit_length()) // 2
+            if waiting == self._report.waiting:
+                return
+            self._report = replace(self._report, waiting=waiting)
+        self._send([])
 
     def _gather(self) -> None:
         """Wait while items keep coming. Tasks with files that arrive one by one would get a batch each."""
@@ -168,14 +178,13 @@ class RemoteStream(Stream):
                 self.returned(entry)
             return
         item_bytes = size // max(1, len(entries))
-        self._item_bytes = max(1, item_bytes)
+        if entries:  # a report alone says nothing about their size
+            self._item_bytes = max(1, item_bytes)
         first = self._launch(entries)
         with self._lock:
             self._sizes.update(dict.fromkeys(range(first, first + len(entries)), item_bytes))
             self._bytes_out += item_bytes * len(entries)
             direct, self.direct = self.direct, 0
-            if len(self._waiting) != self._report.waiting:
-                self._report = replace(self._report, waiting=len(self._waiting))
             if report := (None if self._report is self._reported else self._report):
                 self._report = self._reported = replace(report, notes=(), labels={}, errors=())
             if labels := {number: entry.label for number, entry in enumerate(entries, first) if entry.label}:

@@ -215,7 +215,10 @@ class StreamLeader(Leader):
         """Add the caller's counts to the progress, and its notes to the log."""
         if self.state is JobState.RUNNING:
             self._expected, self._failed, self._uncounted = report.total, report.failed, report.uncounted
-            self._uncounted_by, self._waiting_at_caller = report.uncounted_by, report.waiting
+            self._uncounted_by = report.uncounted_by
+            if report.waiting != self._waiting_at_caller:
+                self._waiting_at_caller = report.waiting
+                self._expect_items()
             self._label(report.labels)
             for label, error in report.errors:
                 self.items.overrule(label, error)
@@ -406,15 +409,14 @@ class StreamLeader(Leader):
         if peers and self._for_program:
             self._notify(events.PeersLeftOut(at=now - self._started, activity=self._step.activity, peers=peers))
 
-    def _count_coming(self, arrived: int) -> int:
-        """The number of items that the scheduler has yet to get, of which some have `arrived` here.
+    def _expect_items(self) -> None:
+        """Tell the scheduler how many items are yet to come.
 
         Only a few items per slot are in flight. A much slower device would never be worth one of so few.
         """
-        if self._closed:
-            return arrived
         announced = self._expected + self._uncounted - self._step.total
-        return max(announced, arrived, self._waiting_at_caller)  # the caller's last report preceded these arrivals
+        coming = max(announced, len(self._queue) + self._waiting_at_caller)
+        self._step.scheduler.expect_items(len(self._queue) if self._closed else coming)
 
     def _advance(self, now: float) -> list[Effect]:
         if self._dispatcher.steps and (reason := self._dispatcher.why_unrunnable(self._step)):
@@ -422,9 +424,9 @@ class StreamLeader(Leader):
         if self.state is JobState.RUNNING:
             room = IN_FLIGHT_MAX - self.in_flight
             if self._queue and room > 0:
+                self._expect_items()
                 items = [self._queue.popleft() for _ in range(min(room, len(self._queue)))]
                 self._allow_for_size(items)
-                self._step.scheduler.expect_items(self._count_coming(len(items) + len(self._queue)))
                 self._dispatcher.apply_effects(self._step, self._step.append(items, now), now)
                 self._report_soon(now)
             self._verify(now)

@@ -49,7 +49,7 @@ class StreamReport(msgspec.Struct, frozen=True):
         labels: of the items that are sent with it, by their numbers in the stream.
         errors: further items that it counts as failures.
         uncounted_by: the parts of `uncounted`, by the name of their device.
-        waiting: the number of items that it holds back until earlier ones have returned.
+        waiting: it holds back at least this many items until earlier ones have returned.
     """
 
     total: int = 0

@@ -26,11 +26,12 @@ from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates
 from meshwit.peer.leader.steps.step_settings import StepSettings, stream_settings
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.leader.worker_peer import WorkerPeer
-from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.peer.protocol.stream_needs import StreamNeeds, StreamReport
 from meshwit.peer.protocol.tasks import CancelItems, CloseStep, ReturnItems
 from meshwit.peer.rates.item_durations import ItemDurations
 from meshwit.peer.sched.effects import Assign
 from meshwit.peer.sched.peer_costs import Stall
+from meshwit.peer.sched.rate_model import RatePrior
 from meshwit.plugins.registry import Registry
 from tests.peer.leader.leader_harness import GIB, OFFER, peer
 
@@ -484,3 +485,14 @@ def test_a_stalled_run_starts_again_in_an_idle_slot_and_its_first_outcome_is_voi
     assert not led.leader.take_recalled(1, far.id, [item])
     led.runs("here")
     assert led.outcomes == {0: 2, 1: 4}
+
+
+@pytest.mark.parametrize(("reports", "is_used"), [([], False), ([512], True), ([512, 0], False)])
+def test_slow_device_gets_items_only_while_enough_wait_at_the_caller(reports, is_used):
+    led = StreamHarness(
+        peer("here", 2, speed_at=lambda _: RatePrior(12.0)), peer("slow", 2, speed_at=lambda _: RatePrior(1.0))
+    )
+    for waiting in reports:
+        led.apply(led.leader.reported(StreamReport(waiting=waiting), led.now))
+    led.appends(*range(8))
+    assert bool(led.held.get("slow")) == is_used
