@@ -1,6 +1,7 @@
 """Short calls of a map are grouped, which changes only their speed."""
 
 import os
+import threading
 import time
 from contextlib import nullcontext
 from itertools import islice
@@ -10,7 +11,9 @@ import pytest
 
 import meshwit
 from meshwit.client.executor import call_durations, map_read_ahead
+from meshwit.codec import Codec
 from meshwit.plugins.discovery import installed
+from tests.patience import PATIENCE_S
 from tests.served_engine import ServedEngine
 
 pytestmark = pytest.mark.processes
@@ -115,6 +118,28 @@ def test_calls_behind_group_survive_peer_stop(tmp_path, monkeypatch):
         executor.shutdown(wait=False)
     (tmp_path / "gate").touch()
     assert [*first, *results] == list(range(100))
+
+
+def test_a_call_that_is_being_sent_survives_peer_stop(tmp_path, monkeypatch):
+    is_taken, has_stopped, encode = threading.Event(), threading.Event(), Codec.encode
+
+    def encode_slowly(codec, value):
+        if value and threading.current_thread().name == "meshwit stream":
+            is_taken.set()
+            has_stopped.wait()
+            time.sleep(1)  # for the reading thread to notice
+        return encode(codec, value)
+
+    monkeypatch.setenv("MESHWIT_HOME", str(tmp_path))
+    with ServedEngine(tmp_path, installed()):
+        executor = meshwit.Executor()
+        assert list(executor.map(lambda x: x, range(2))) == [0, 1]
+        monkeypatch.setattr(Codec, "encode", encode_slowly)
+        results = executor.map(lambda x: x, range(2), timeout=PATIENCE_S)
+        assert is_taken.wait(PATIENCE_S)
+    has_stopped.set()
+    assert list(results) == [0, 1]
+    executor.shutdown()
 
 
 def make_task(data=b""):

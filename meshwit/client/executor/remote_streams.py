@@ -76,6 +76,8 @@ class RemoteStream(Stream):
         self._connection = connection
         self._codec = codec
         self._signal = threading.Event()
+        self._sending = threading.Lock()
+        """Held while items are neither waiting nor in flight, where a hand-over would miss them."""
         self._sizes: dict[int, int] = {}
         self._bytes_out = 0
         self._bytes_max = bytes_max
@@ -125,18 +127,28 @@ class RemoteStream(Stream):
                 if self._cancelled:
                     self._connection.send(encode(Cancel()))
                     return
-                while self._has_room():
-                    entries = self._take_unsent(max(1, min(ITEMS_MAX, ITEMS_BYTES // self._item_bytes)))
-                    self._report_waiting()
-                    if not entries:
-                        break
-                    self._send(entries)
+                while self._has_room() and self._send_next():
+                    pass
                 is_over = self._all_sent()
                 if self.direct or self._report is not self._reported:
                     self._send([])
                 if is_over:
                     self._connection.send(encode(CloseStream()))
                     return
+
+    def _send_next(self) -> bool:
+        """Send the items that fit into one message; False if there are none. Raises ClosedError."""
+        with self._sending:
+            entries = self._take_unsent(max(1, min(ITEMS_MAX, ITEMS_BYTES // self._item_bytes)))
+            with contextlib.suppress(ClosedError):  # the items must still get in flight, to be moved or to fail
+                self._report_waiting()
+            try:
+                if entries:
+                    self._send(entries)
+            finally:
+                if self._over is not None:  # it has ended meanwhile, without seeing these items
+                    self._fail_all()
+        return bool(entries)
 
     def _report_waiting(self) -> None:
         """Send the number of unsent items, rounded down to a power of two so that it seldom changes."""
@@ -200,7 +212,7 @@ class RemoteStream(Stream):
         except ClosedError as closed:
             why = job_client.lost_connection_error(closed)
             if isinstance(why, job_client.PeerGoneError):
-                with contextlib.suppress(Exception):  # e.g. at exit; the calls then fail with `why`
+                with self._sending, contextlib.suppress(Exception):  # e.g. at exit; the calls then fail with `why`
                     self._hand_over()
         except Exception as bug:  # an unknown type of value, or a bug on either side
             why = job_client.PeerLostError(f"a message of the peer about the stream cannot be read: {bug}")
