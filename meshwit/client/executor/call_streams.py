@@ -363,8 +363,7 @@ class CallStreams:
         count = counts.pop()
         items = [args[0] if count == 1 else args for args, _ in calls]
         stream = self._stream(CallForm(name, 0 if count == 1 else count), series.needs)
-        items = self._copy_items(items) if series.copies else items
-        return stream.submit_many(items, places, self._label(series, calls, places), to_come=series.to_come)
+        return self._submit_native(stream, series, items, calls, places)
 
     def call_pickled(self, call: bytes, buffers: list[memoryview], needs: StreamNeeds) -> Future[Any]:
         """Run a call that is already pickled. Raises RuntimeError once closed."""
@@ -444,6 +443,12 @@ class CallStreams:
         form = CallForm(BY_NAME, 3, requirement_for(module), NO_FUNCTION.format(package=module.partition(".")[0]))
         items = _named_items(series.function, calls)
         stream = self._stream(form, series.needs, series.snapshot)
+        return self._submit_native(stream, series, items, calls, places)
+
+    def _submit_native(
+        self, stream: Stream, series: CallSeries, items: list[Any], calls: list[Call], places: Sequence[int]
+    ) -> list[Future[Any]]:
+        """Submit calls whose items are of native types, and so are not pickled."""
         items = self._copy_items(items) if series.copies else items
         return stream.submit_many(items, places, self._label(series, calls, places), to_come=series.to_come)
 
