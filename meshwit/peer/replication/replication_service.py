@@ -231,6 +231,13 @@ class ReplicationService:
         """A future that resolves when a job's records so far are durable, or cannot be made durable."""
         return self._recorder.secured(job)
 
+    async def await_connectable(self, job: str) -> bool:
+        """Wait until a task of a job may make its first connection; False if the job is no longer led here."""
+        if job not in self.core.jobs:
+            return True
+        await self._recorder.secured(job)
+        return job in self._recorder.logs
+
     def backlog(self, job: str) -> asyncio.Future[None] | None:
         """If the disk is far behind the job, a future that resolves when it catches up."""
         return self._recorder.backlog(job)
