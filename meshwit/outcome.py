@@ -5,6 +5,7 @@ from typing import Any
 
 import msgspec
 
+from meshwit.attempts.causes import Discard
 from meshwit.lang.control import Failure
 
 
@@ -73,6 +74,7 @@ class TaskFault(msgspec.Struct, frozen=True):
     Attributes:
         pickled: the exception itself, for the Python caller that made the call; may be empty.
         span, called_in: the place in a job of the script that the task ran, see `Failure`.
+        discard, has_connected: see `TaskFailure`.
     """
 
     kind: str
@@ -84,6 +86,8 @@ class TaskFault(msgspec.Struct, frozen=True):
     pickled: bytes = b""
     span: tuple[int, int] = (0, 0)
     called_in: tuple[int, ...] = ()
+    discard: Discard | None = None
+    has_connected: bool = False
 
 
 class PickledError(Exception):

@@ -15,7 +15,7 @@ TESTS_OF_PARTS = {
     "editors meshwit/editor": "editor",
     "simulations": "simulations",
     "snakemake_executor_plugin_meshwit": "pipelines",
-    "meshwit/*.py meshwit/py.typed meshwit/files meshwit/model meshwit/system": EVERYTHING,
+    "meshwit/*.py meshwit/py.typed meshwit/attempts meshwit/files meshwit/model meshwit/system": EVERYTHING,
     "meshwit/bench": "bench peer/rates",
     "meshwit/cli": "cli examples jobs pipelines programs",
     "meshwit/client": "cli client everyday jobs pipelines programs peer/control",

@@ -10,7 +10,9 @@ SELF_EXPLAINING: Final = {
     "FileNotFoundError",
     "FileExistsError",
     "meshwit.lang.control.Failed",
-    "meshwit.peer.exec.foreign_files.ForeignFileError",  # in stored job records
+    "meshwit.attempts.causes.DiscardError",
+    # These are in stored job records.
+    "meshwit.peer.exec.foreign_files.ForeignFileError",
     "meshwit.pycall.worker.file_guard.ForeignFileError",
 }
 """Exceptions with self-explanatory messages; others are prefixed with their class name."""

@@ -54,6 +54,12 @@ LOCAL_SERVICES: Final = KnownPaths(
     /run/user/$UID/gvfsd, /run/user/$UID/pipewire-0, /run/user/$UID/pulse, /run/user/$UID/systemd,
     /run/user/$UID/wayland-0""",
 )
+SERVICE_SOCKETS: Final = KnownNames(
+    "Further sockets of the system and the session. As with the services above, using one is no connection.",
+    """/dev/log, /run/uuidd/*, /run/cups/*, /run/user/*/gnupg/*, /run/user/*/keyring/*, /run/user/*/openssh_agent,
+    */.gnupg/S.*, */ssh-*/agent.*, */com.apple.launchd.*, /var/run/mDNSResponder, /var/run/syslog, /dev/socket/*,
+    @/tmp/.X11-unix/*, @/tmp/.ICE-unix/*, @/tmp/dbus-*, @cuda-uvmfd-*, @nvidia*""",
+)
 NETWORK_SETTINGS: Final = KnownPaths(
     "The device's own: its name and network.",
     "/etc/resolv.conf, /etc/hosts, /etc/hostname, /etc/machine-id",
@@ -206,6 +212,11 @@ FOLDER_MAKERS: Final = KnownTools(
 )
 BLIND_APPENDERS: Final = KnownTools("Tools that, like shells, never check whether they append to an empty file.", "tee")
 LOCKERS: Final = KnownTools("Tools that take a lock on a file which they only read.", "flock")
+NETWORK_TOOLS: Final = KnownTools(
+    "Tools that connect to other programs. Where connections are not intercepted, starting one counts as a connection.",
+    """curl, wget, aria2c, http, https, xh, nc, ncat, socat, ssh, scp, sftp, rclone, aws, az, gcloud, gsutil, gh,
+    psql, mysql, mariadb, mongosh, redis-cli, docker, podman, kubectl, sbatch, qsub, mail, sendmail, yt-dlp""",
+)
 OWNER_CHANGERS: Final = KnownTools(
     "Tools that run in place, since a view has only one user and group.",
     "chgrp, chown, setfacl",

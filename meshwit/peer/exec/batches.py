@@ -1,13 +1,18 @@
 """The input and output of a pool: items with numbers, and their outcomes."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from meshwit.attempts.causes import Discard
+from meshwit.attempts.claims import ConnectionClaim
 from meshwit.codec import Buffer, Codec, LargeBytes
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.peer.exec.messages import TaskFailure
+
+type OnClaim = Callable[[int | None, ConnectionClaim], Awaitable[Discard | None]]
+"""Answers the claim of an item. Without an item, the process is still loading its step."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +40,7 @@ class TaskBatch:
         numbers: numbers of the items in results; by default their positions.
         gpus: the only GPUs that its tasks see; empty for no restriction.
         blobs: hash and size of those that the items refer to.
+        on_claim: decides whether a task may connect. By default, all may.
     """
 
     step_id: int
@@ -43,6 +49,7 @@ class TaskBatch:
     numbers: Sequence[int] | None = None
     gpus: tuple[str, ...] = ()
     blobs: Sequence[tuple[str, int]] = ()
+    on_claim: OnClaim | None = None
 
 
 @dataclass(eq=False)

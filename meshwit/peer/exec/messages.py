@@ -1,8 +1,8 @@
 """Messages between a pool and its worker processes, and their encoding.
 
 Pool to worker process: `PrepareTask` for a step, `RunItems`, `RecallItems` for items that have not started, `Flush`
-for finished results, `Release` for a step, `Stop`. Worker process to pool: `WorkerReady`, `RunResults`, `Recalled`.
-Both ways: `SegmentsFreed`.
+for finished results, `Release` for a step, `ClaimDecided`, `Stop`. Worker process to pool: `WorkerReady`, `RunResults`,
+`Recalled`, `ClaimMade`. Both ways: `SegmentsFreed`.
 
 Values are sent as `Encoded`. A worker process does not know item numbers; it counts positions within the run.
 """
@@ -12,6 +12,8 @@ from typing import Final, Literal
 
 import msgspec
 
+from meshwit.attempts.causes import Discard
+from meshwit.attempts.claims import ConnectionClaim
 from meshwit.codec import Buffer, LargeBytes, copy_if_small
 from meshwit.lazy import lazy_object
 from meshwit.model.activity_warnings import ActivityWarning
@@ -46,10 +48,6 @@ class Encoded(msgspec.Struct, frozen=True, array_like=True):
 type FailureKind = Literal["raised", "unencodable", "unloadable", "killed", "timeout", "memory", "unstartable"]
 
 
-CUT_OFF: Final = "ForeignFileError"
-"""Failure type of a call aborted by `file_guard`."""
-
-
 class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
     """The reason why an item has no value.
 
@@ -64,6 +62,8 @@ class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
         span, called_in: the place in a job of the script that the task ran, see `lang.control.Failure`.
         modules: see `PackageWatch.culprits`.
         awaits_environment: the device builds another environment, in which the item is to be repeated.
+        discard: set if the cause is not the task's own.
+        has_connected: the attempt had connected to another program, so it must not be repeated unasked.
     """
 
     kind: FailureKind
@@ -75,6 +75,8 @@ class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
     called_in: tuple[int, ...] = ()
     modules: tuple[str, ...] = ()
     awaits_environment: bool = False
+    discard: Discard | None = None
+    has_connected: bool = False
 
 
 class UnfitWorkerError(Exception):
@@ -128,6 +130,12 @@ class SegmentsFreed(msgspec.Struct, frozen=True, array_like=True, tag=7):
     names: list[str]
 
 
+class ClaimDecided(msgspec.Struct, frozen=True, array_like=True, tag=8):
+    """The answer to `ClaimMade`."""
+
+    refusal: Discard | None
+
+
 class WorkerReady(msgspec.Struct, frozen=True, array_like=True, tag=11):
     """The worker process has started."""
 
@@ -175,8 +183,14 @@ class BlobChunk(msgspec.Struct, frozen=True, array_like=True, tag=14):
     is_last: bool
 
 
-type ToWorker = PrepareTask | RunItems | RecallItems | Flush | Release | Stop | SegmentsFreed
-type FromWorker = WorkerReady | RunResults | Recalled | SegmentsFreed | BlobChunk
+class ClaimMade(msgspec.Struct, frozen=True, array_like=True, tag=15):
+    """The running task is about to connect, and waits for `ClaimDecided`."""
+
+    claim: ConnectionClaim
+
+
+type ToWorker = PrepareTask | RunItems | RecallItems | Flush | Release | Stop | SegmentsFreed | ClaimDecided
+type FromWorker = WorkerReady | RunResults | Recalled | SegmentsFreed | BlobChunk | ClaimMade
 
 _encoder: Final = msgspec.msgpack.Encoder()
 _to_worker: Final[msgspec.msgpack.Decoder[ToWorker]] = lazy_object(lambda: msgspec.msgpack.Decoder(ToWorker))

@@ -18,6 +18,8 @@ from typing import Any, Final, assert_never
 
 import msgspec
 
+from meshwit.attempts.causes import OVERTAKEN, Discard
+from meshwit.attempts.claims import ConnectionClaim
 from meshwit.bench.cores import usable_cores
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.cancel_shield import run_shielded
@@ -28,8 +30,9 @@ from meshwit.peer.exec import pool_effects as do
 from meshwit.peer.exec.batches import OnDeath, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.frames import FrameError
 from meshwit.peer.exec.messages import (
-    CUT_OFF,
     BlobChunk,
+    ClaimDecided,
+    ClaimMade,
     Flush,
     Recalled,
     RecallItems,
@@ -134,6 +137,7 @@ class WorkerPool:
         self._tick_timer: asyncio.TimerHandle | None = None
         self._closing = self._is_poll_deferred = False
         self._on_death: dict[int, OnDeath] = {}
+        self._claims: set[asyncio.Task[None]] = set()
 
     async def __aenter__(self) -> WorkerPool:
         self.open()
@@ -165,6 +169,8 @@ class WorkerPool:
         for timer in (self._poll_timer, self._tick_timer):
             if timer is not None:
                 timer.cancel()
+        for task in self._claims:
+            task.cancel()
         for slot, worker in enumerate(self._crew.workers):
             if worker is not None:
                 self._numbers.release(worker)
@@ -346,6 +352,27 @@ class WorkerPool:
                 return [record.numbers[position] for position in run.positions]
         return ()
 
+    def has_process(self, pid: int) -> bool:
+        """Whether a worker process is one of this pool's."""
+        return any(worker is not None and worker.pid == pid for worker in self._crew.workers)
+
+    async def claim_connection(self, pid: int, claim: ConnectionClaim) -> Discard | None:
+        """Ask whether the task of a worker process may connect, and return the reason if not."""
+        slot, worker = next(pair for pair in enumerate(self._crew.workers) if pair[1] and pair[1].pid == pid)
+        assert worker is not None
+        at = worker.progress()
+        run = self._core.find_run(slot, at.serial) if at.serial else self._core.running(slot)
+        if run is None:  # a thread of an earlier task, or an initializer that runs ahead of its calls
+            return None
+        if (record := self._batches.get(run.batch_id)) is None:
+            return OVERTAKEN if at.serial else None
+        position = run.positions[at.position] if at.serial else None
+        item = None if position is None else record.numbers[position]
+        refusal = await record.batch.on_claim(item, claim) if record.batch.on_claim else None
+        if refusal is None and position is not None:
+            self._core.mark_connected(run.batch_id, position)
+        return refusal
+
     def printed_by(self, slot: int, start: int, size: int, stderr: bool) -> bytes:
         """A part of what the task in a slot has printed so far."""
         return b"" if (worker := self._crew.workers[slot]) is None else worker.printed_part(start, size, stderr)
@@ -436,18 +463,29 @@ class WorkerPool:
         now = self._loop.time()
         match message:
             case RunResults():
-                if message.failures and any(each.type.endswith(CUT_OFF) for each in message.failures.values()):
+                if message.failures and any(each.discard for each in message.failures.values()):
                     self._core.mark_tainted(slot)
                 effects = self._core.results(slot, message.serial, message.first, message.count, message.finished, now)
                 self._perform(effects, (message, buffers))
             case Recalled():
                 self._perform(self._core.recalled(slot, message.serial, message.first, now))
+            case ClaimMade():
+                self._claims.add(task := self._loop.create_task(self._answer_claim(slot, worker, message.claim)))
+                task.add_done_callback(self._claims.discard)
             case WorkerReady():
                 self._perform(self._core.ready(slot, now))
             case SegmentsFreed():
                 self._segments.freed(message.names, worker.name)
             case _:
                 assert_never(message)
+
+    async def _answer_claim(self, slot: int, worker: WorkerProcess, claim: ConnectionClaim) -> None:
+        if self._crew.workers[slot] is not worker:
+            return
+        refusal = await self.claim_connection(worker.pid, claim)
+        if self._crew.workers[slot] is worker:
+            self._outbox.send(slot, ClaimDecided(refusal))
+            self._outbox.flush()
 
     def _on_exit(self, slot: int, worker: WorkerProcess, at: Progress) -> None:
         self._segments.gone(worker.name)

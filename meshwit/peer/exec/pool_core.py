@@ -278,6 +278,15 @@ class PoolCore:
                 self._dispatch.steal(slot, effects)
         return effects
 
+    def find_run(self, slot_index: int, serial: int) -> RunRecord | None:
+        """The run of a slot that has this serial. Its process may have begun it before the pool has noticed."""
+        return next((run for run in self._slots[slot_index].held() if run.serial == serial), None)
+
+    def mark_connected(self, batch_id: int, position: int) -> None:
+        """The task at a position has connected."""
+        if (batch := self._pool.batches.get(batch_id)) is not None:
+            batch.connected.add(position)
+
     def mark_tainted(self, slot_index: int) -> None:
         """A task was aborted in a worker process, which exits once idle."""
         self._slots[slot_index].is_spent = True

@@ -1,7 +1,7 @@
 """Decides what the death of a worker process costs: which task is charged, and when the next process may start.
 
 The task at fault is charged with one kill and runs again, alone; after as many kills as its step allows it fails. A
-task that exceeded a limit fails at once. Tasks that had not run, or whose results had not been sent, return to the
+task that exceeded a limit, or had connected, fails at once. Tasks that had not run, or whose results had not been sent, return to the
 front of the queue without a charge. If processes die one after another without a result in between, or do not start at
 all, the next start is delayed, longer each time.
 """
@@ -103,7 +103,7 @@ class Deaths:
         kills = batch.kills[culprit] = batch.kills.get(culprit, 0) + 1
         pool.put_back(run, [p for p in run.rest() if p != culprit], effects)
         step = pool.steps.get(run.step_id)
-        if kills >= (KILLS_MAX if step is None else step.kills_max):
+        if culprit in batch.connected or kills >= (KILLS_MAX if step is None else step.kills_max):
             times = "" if kills == 1 else f" {kills} times"
             failure = TaskFailure("killed", "", f"its worker process ended{times}: {death.cause}", death.detail)
             pool.fail(run.batch_id, (culprit,), failure, slot.index, effects)

@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
 from enum import Enum, auto
+from typing import Final
 
 import msgspec
 
@@ -21,6 +22,8 @@ from meshwit.peer.exec.pool_effects import (
     Effect,
     TakenBack,
 )
+
+_LOST_RESULT: Final = TaskFailure("killed", "", "its worker process ended before it had sent the result")
 
 
 class SlotState(Enum):
@@ -100,6 +103,7 @@ class BatchRecord(msgspec.Struct):
         taking_back: positions that worker processes return leave the pool: all, or those in ``wanted_back``.
         dropped: positions that a worker process holds and nobody needs any more.
         thinned: some positions were dropped, so that its owner cannot detect its end by counting.
+        connected: positions whose tasks have connected. They never run again here.
     """
 
     step_id: int
@@ -110,6 +114,7 @@ class BatchRecord(msgspec.Struct):
     wanted_back: AbstractSet[int] | None = None
     dropped: set[int] = msgspec.field(default_factory=set)
     thinned: bool = False
+    connected: set[int] = msgspec.field(default_factory=set)
 
 
 class Verdict(msgspec.Struct):
@@ -210,6 +215,8 @@ class PoolState:
             return
         wanted = self._without_dropped(batch, positions)
         if wanted:
+            if not batch.connected.isdisjoint(wanted):
+                failure = msgspec.structs.replace(failure, has_connected=True)
             finished = self._end(batch_id, batch, len(wanted))
             effects.append(DeliverFailure(batch_id, wanted, failure, slot, finished))
         else:
@@ -221,6 +228,10 @@ class PoolState:
         batch = self.batches.get(run.batch_id)
         if batch is None:
             return
+        if batch.connected and (connected := [position for position in positions if position in batch.connected]):
+            self.fail(run.batch_id, connected, _LOST_RESULT, -1, effects)
+            if not (positions := [position for position in positions if position not in batch.connected]):
+                return
         positions = self._without_dropped(batch, positions)
         if batch.taking_back:
             self.settle(run.batch_id, batch, self.give_back(batch, run, positions), effects)

@@ -5,6 +5,10 @@ import traceback
 from types import TracebackType
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
+from meshwit.attempts.causes import DiscardError
+from meshwit.attempts.verdicts import describe_final_failure
 from meshwit.environments.descriptions import LackingPackagesError
 from meshwit.lang import control
 from meshwit.lang.control import Failure
@@ -46,7 +50,14 @@ def failure_of(kind: FailureKind, error: BaseException) -> TaskFailure:
         span=span,
         called_in=called_in,
         modules=modules,
+        discard=error.discard if isinstance(error, DiscardError) else None,
     )
+
+
+def mark_connected(failure: TaskFailure) -> TaskFailure:
+    """Return the failure of a task that had connected."""
+    message = describe_final_failure(failure.discard) if failure.discard else failure.message
+    return msgspec.structs.replace(failure, message=message, has_connected=True)
 
 
 _OWN_FOLDERS: Final = tuple(

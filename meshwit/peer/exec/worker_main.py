@@ -29,6 +29,8 @@ from typing import Any, Final
 
 import msgspec
 
+from meshwit.attempts.causes import Discard
+from meshwit.attempts.claims import ConnectionClaim
 from meshwit.codec import Codec, CodecError
 from meshwit.files.access_log import TASK_ENTRIES, drop_reads, pack_uses
 from meshwit.files.output_capture import Capture
@@ -37,6 +39,8 @@ from meshwit.model.activity_warnings import ActivityWarning, collect_warnings
 from meshwit.peer.exec import progress_page
 from meshwit.peer.exec.frames import PREFIX, FrameReader, encode_frame, split_inline
 from meshwit.peer.exec.messages import (
+    ClaimDecided,
+    ClaimMade,
     Encoded,
     Flush,
     FromWorker,
@@ -56,7 +60,7 @@ from meshwit.peer.exec.messages import (
 )
 from meshwit.peer.exec.process_start import FORK_SERVER, USUAL_LOADER, USUAL_MODULES
 from meshwit.peer.exec.shared_memory import Segments
-from meshwit.peer.exec.task_failures import failure_of
+from meshwit.peer.exec.task_failures import failure_of, mark_connected
 from meshwit.pycall.pickling.call_loading import CallLoading, CallWithdrawn
 from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.system import SYSTEM
@@ -65,6 +69,8 @@ from meshwit.workspace.file_view.call_protocol import TEMPLATE
 
 FLUSH_NS: Final = 5_000_000
 """Results are held back for at most about this long, provided that tasks end. See also `SlotBatch.held`."""
+RECORDED_BYTES_MAX: Final = 64 * 1024
+"""A result up to this size also travels with the commit of its call's files, so it is sent twice."""
 _HOLD_NS: Final = int(HOLD_S * 1e9)
 _POOL: Final = "pool"
 
@@ -167,10 +173,13 @@ class WorkerRuntime:
         self._taking = threading.Lock()  # one flush at a time
         self._writing = threading.Lock()
         self._beginning = threading.Lock()  # a call that is being loaded either begins or is withdrawn
+        self._claiming = threading.Lock()  # answers come without the number of their claim
+        self._decisions: queue.SimpleQueue[Discard | None] = queue.SimpleQueue()
 
     def serve(self) -> None:
         """Run until the pool sends `Stop`; ends the process if the pool is gone."""
-        RunningTask.abandon = self._abandon
+        RunningTask.abandon, RunningTask.claim = self._abandon, self._claim
+        RunningTask.encode_result = self._encode_result
         CallLoading.end = self._end_loading
         ImportClock(self._page.cells).install()
         threading.Thread(target=self._read, name="meshwit-pipe", daemon=True).start()
@@ -220,6 +229,8 @@ class WorkerRuntime:
                 state_now = self._current
                 if state_now is not None:
                     self._flush_when_due(state_now)
+            case ClaimDecided(refusal):
+                self._decisions.put(refusal)
             case SegmentsFreed(names):
                 self._segments.freed(names, _POOL)
             case Stop() if not self._prepared:
@@ -261,13 +272,31 @@ class WorkerRuntime:
         assert state is not None
         with self._beginning:
             state.is_loading = False
-        state.failures[state.position] = failure_of("raised", error)
+        failure = failure_of("raised", error)
+        state.failures[state.position] = mark_connected(failure) if RunningTask.has_connected else failure
         if state.stop:
             state.values.append(None)
             state.seconds.append(0.0)
         self._page.cells[progress_page.SERIAL] = 0
         self._flush(state, finished=True)
         end_process_group()
+
+    # Any thread
+
+    def _claim(self, claim: ConnectionClaim) -> Discard | None:
+        """See `RunningTask.claim`."""
+        with self._claiming:
+            self._send(ClaimMade(claim))
+            return self._decisions.get()
+
+    def _encode_result(self, value: Any) -> bytes:
+        """See `RunningTask.encode_result`."""
+        try:
+            header, buffers, blobs = (self._codec or Codec()).encode_with_blobs([value])
+        except Exception:  # the flush reports it
+            return b""
+        size = len(header) + sum(memoryview(buffer).nbytes for buffer in buffers)
+        return b"" if blobs or size > RECORDED_BYTES_MAX else msgspec.msgpack.encode([header, *map(bytes, buffers)])
 
     # The main thread
 
@@ -352,7 +381,7 @@ class WorkerRuntime:
         cells, capture_fd, stderr_fd = self._page.cells, self._capture.fd, self._capture.stderr_fd
         lseek, clock = os.lseek, time.perf_counter_ns
         add_value, add_seconds = state.values.append, state.seconds.append
-        files, flush_ns = TASK_ENTRIES, self.flush_ns
+        files, flush_ns, task = TASK_ENTRIES, self.flush_ns, RunningTask
         flushed = now = state.flushed_ns = clock()
         state.is_loading = state.run.step in self._withdrawable
         # A call that was recalled before it got here is loaded all the same, so that later ones can begin at once.
@@ -372,6 +401,10 @@ class WorkerRuntime:
             if state.is_loading and self._is_withdrawn(state):  # the task has made no call
                 break
             items[position] = None
+            if has_connected := task.has_connected:
+                task.has_connected = False
+                if position in state.failures:
+                    state.failures[position] = mark_connected(state.failures[position])
             if lseek(capture_fd, 0, 1) or (stderr_fd and lseek(stderr_fd, 0, 1)):
                 state.outputs[position] = self._capture.take()
             if warnings:
@@ -384,7 +417,8 @@ class WorkerRuntime:
             value = None
             started, now = now, clock()
             add_seconds((now - started) * 1e-9)
-            if now - flushed >= flush_ns and state.is_flush_due(now):
+            # If a later task ended this process, the result of one that has connected could not be computed again.
+            if (now - flushed >= flush_ns and state.is_flush_due(now)) or (has_connected and position + 1 < state.stop):
                 self._flush(state)
                 flushed = now = clock()
 

@@ -222,6 +222,7 @@ class JobServices:
         self.leader_service.close()
         self.worker_service.close()
         self.router.heartbeats.close()
+        self.router.claims.close()
         self.calls.close()
         for service in (self._folders, self._views, self._environments):
             if service:

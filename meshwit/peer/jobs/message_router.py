@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from meshwit.codec import Buffer
 from meshwit.model.ids import PeerId
+from meshwit.peer.jobs.claim_service import ClaimService
 from meshwit.peer.jobs.worker_heartbeats import WorkerHeartbeats
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.protocol.environments import PackageRequest, PackageResponse
@@ -29,6 +30,8 @@ from meshwit.peer.protocol.tasks import (
     AssignBatch,
     BatchesBegun,
     CancelItems,
+    ClaimRequest,
+    ClaimResponse,
     CloseStep,
     HandoverDone,
     HeldBatches,
@@ -39,6 +42,7 @@ from meshwit.peer.protocol.tasks import (
     ReturnItems,
     SlotsGranted,
     StepRefused,
+    StepUnguarded,
     TaskResults,
     WorkerHeartbeat,
     WorkerProcessDied,
@@ -91,6 +95,7 @@ class MessageRouter:
         self.on_folder_message: Callable[..., None] = lambda *_: None
         self.on_view_message: Callable[..., None] = lambda *_: None
         self.on_call_message: Callable[..., None] = lambda *_: None
+        self.claims = ClaimService(say, leader_service, replication.await_connectable if replication else None)
         self.heartbeats = WorkerHeartbeats(worker_service, leader_service, wall)
 
     def received(self, peer: PeerId, message: PeerMessage, buffers: Sequence[Buffer]) -> None:
@@ -110,8 +115,13 @@ class MessageRouter:
                 | ItemsReturned()
                 | WorkerHeartbeat()
                 | WorkerProcessDied()
+                | StepUnguarded()
             ):
                 self._leader_service.reported(peer, message, buffers)
+            case ClaimRequest():
+                self.claims.received(peer, message)
+            case ClaimResponse():
+                self._worker_service.claims.received(peer, message)
             case HeldBatches() | KeptResults() | HandoverDone():
                 if self._replication is not None:
                     self._replication.handover_received(peer, message, buffers)

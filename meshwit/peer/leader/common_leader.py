@@ -12,11 +12,14 @@ from typing import Any
 import msgspec
 
 from meshwit import events
+from meshwit.attempts.causes import OVERTAKEN, Discard, DiscardReason
+from meshwit.attempts.verdicts import confines_job
 from meshwit.lang.argument_formatting import FRAME_LABELS
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import Path
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize
 from meshwit.model.activity_warnings import LOG_CODE, LOST_CODE, WARNINGS_MAX
+from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
 from meshwit.model.joined_output import split_streams
 from meshwit.model.time_account import TimeAccount
@@ -96,6 +99,7 @@ class Leader(abc.ABC):
         self._dispatcher.on_open = lambda step: self.items.open(step, self.names, self.parameters.get(FRAME_LABELS, ""))
         self._dispatcher.on_close = self._close_step
         self._dispatcher.on_lost = self._report_lost
+        self._dispatcher.on_lost_claims = self._report_lost_claims
         self._reported_lost: set[PeerId] = set()
         self.verifier = ResultVerifier(self._dispatcher, self._effects, self.elapsed)
         for worker in workers:
@@ -129,6 +133,15 @@ class Leader(abc.ABC):
             self._reported_lost.add(peer)
             text, at = f"{self._name_of(peer)} was lost, so its unfinished tasks start again\n", self.elapsed(now)
             self._notify(events.Printed(step.activity, None, -1, text, stderr=True, code=LOST_CODE, at=at))
+
+    def _report_lost_claims(self, step: StepRun, items: list[int], now: float) -> None:
+        labels = (self.items.find_label(step, item) for item in items)
+        names = [
+            label.text if label and label.text else step.item_text(item)
+            for item, label in zip(items, labels, strict=True)
+        ]
+        text = f"these had connected to another program on a lost device, and start again: {', '.join(names)}\n"
+        self._notify(events.Printed(step.activity, None, -1, text, stderr=True, code=LOST_CODE, at=self.elapsed(now)))
 
     def search_ended(self, step: int, had_candidates: bool, now: float) -> list[Effect]:
         """Handle the result of `FindWorkers`."""
@@ -183,14 +196,73 @@ class Leader(abc.ABC):
         running = self._assigned_step(step, peer)
         return running is not None and item in running.recalled.get(peer, ())
 
-    def take_recalled(self, step: int, peer: PeerId, items: Iterable[int]) -> set[int]:
-        """Return those items of a report whose outcomes are void, because they only show the end of a recall."""
-        running = self._assigned_step(step, peer)
-        if running is None or not (recalled := running.recalled.get(peer)):
+    def take_void(self, step: int, peer: PeerId, items: Sequence[int], faults: Mapping[int, TaskFault]) -> set[int]:
+        """Return those items of a report whose attempts were recalled or overtaken, so that their outcomes are void."""
+        if (running := self._assigned_step(step, peer)) is None:
             return set()
-        found = recalled.intersection(items)
-        recalled -= found
+        found = {item for item, fault in faults.items() if fault.discard == OVERTAKEN and not fault.has_connected}
+        if claims := running.scheduler.assignments.claims:
+            found.update(item for item in items if item in claims and claims[item].owner.peer != peer)
+        if recalled := running.recalled.get(peer):
+            found |= recalled.intersection(items)
+            recalled -= found
         return found
+
+    # --- connections -------------------------------------------------------------------------------------------
+
+    def unguarded(self, step: int, peer: PeerId, now: float) -> list[Effect]:
+        """Note that a task of a step may connect unnoticed on a worker."""
+        if (running := self._assigned_step(step, peer)) is not None and not running.settings.duplicates:
+            running.scheduler.note_unguarded(peer)
+        return []
+
+    def has_home(self, step: int) -> bool:
+        """True if the caller's device runs items of a step."""
+        return step in self._dispatcher.steps and self._dispatcher.steps[step].has_home
+
+    def claim(self, step: int, peer: PeerId, batch: int, item: int, now: float) -> list[Effect]:
+        """Handle an attempt that is about to connect. `has_claim` then says whether it may."""
+        if (running := self._assigned_step(step, peer)) is not None and not running.settings.duplicates:
+            self._dispatcher.apply_effects(running, running.scheduler.claim(peer, batch, item, now), now)
+        return self._advance(now)
+
+    def has_claim(self, step: int, peer: PeerId, batch: int, item: int) -> bool:
+        """True if the attempt of a batch may connect."""
+        if not self.leads or (running := self._assigned_step(step, peer)) is None:
+            return False
+        claimant = running.scheduler.assignments.claims.get(item)
+        return running.settings.duplicates or bool(claimant and (claimant.owner.peer, claimant.number) == (peer, batch))
+
+    def confine(self, number: int, cause: Discard, now: float) -> list[Effect]:
+        """Let a step go on only on the caller's device, or else one task at a time."""
+        if (step := self._dispatcher.steps.get(number)) is not None:
+            self._confine(step, cause, now)
+        return self._advance(now)
+
+    def _confine(self, step: StepRun, cause: Discard, now: float) -> None:
+        is_shared = cause.reason in (DiscardReason.SHARED, DiscardReason.CONFLICT)
+        # With commands, it is for `RepeatPolicy` to send further runs home.
+        is_needed = not step.settings.runs_programs if step.has_home else is_shared
+        if is_needed and not step.is_confined:
+            step.is_confined = True
+            how = "run on the caller's device" if step.has_home else "take turns"
+            text = f"further tasks {how}, because one {one_line(cause.detail, 400)}\n"
+            self._notify(events.Printed(step.activity, None, -1, text, stderr=True, at=self.elapsed(now)))
+            self._dispatcher.update_slots(step, now)
+
+    def retire(self, number: int, reasons: Mapping[PeerId, str], now: float) -> list[Effect]:
+        """Take a step from unfit workers, once their connected tasks have ended. Call it after each report."""
+        effects: list[Effect] = []
+        if (step := self._dispatcher.steps.get(number)) is None:
+            return effects
+        step.retiring.update(reasons)
+        for peer in [peer for peer in step.retiring if not step.scheduler.assignments.list_claimed(peer)]:
+            effects += self.refused(number, peer, step.retiring.pop(peer), now)
+        if reasons and number in self._dispatcher.steps:
+            self._dispatcher.update_slots(step, now)
+        return effects + self._take_effects()
+
+    # --- output and results ------------------------------------------------------------------------------------
 
     def printed(self, peer: PeerId, lines: PrintedLines, now: float) -> list[Effect]:
         """Report lines of a task that still runs."""
@@ -272,6 +344,9 @@ class Leader(abc.ABC):
             self._emit_output(step, peer, item, worker, output, now)
         faults = self._screen(peer, numbers, values, faults)
         faults = {item: msgspec.structs.replace(fault, peer=fault.peer or name) for item, fault in faults.items()}
+        for fault in faults.values():
+            if fault.has_connected and fault.discard and confines_job(fault.discard):
+                self._confine(step, fault.discard, now)
         if faults and step.single and not step.settings.once:
             self._dispatcher.add_fallback_peer(step, peer, now)
         if step.scheduler.assignments.duplicates:
@@ -483,6 +558,10 @@ class Leader(abc.ABC):
         if self._dispatcher.caller is CallerPresence.ABSENT:
             return {item: defer_to_caller(fault) for item, fault in faults.items()}
         return faults
+
+    @abc.abstractmethod
+    def refused(self, step: int, peer: PeerId, reason: str, now: float) -> list[Effect]:
+        """Handle a worker that refuses a step."""
 
     @abc.abstractmethod
     def _advance(self, now: float) -> list[Effect]:

@@ -165,7 +165,7 @@ class LeaderService:
         )
         self._held = HeldMessages(self._messenger, self.heard, self.perform)
         self._holders = partial(self._origins.holders, me)
-        self._reports = WorkerReports(
+        self.reports = WorkerReports(
             me=me,
             codec=codec,
             fetch=fetch,
@@ -175,7 +175,7 @@ class LeaderService:
             heard=self.heard,
             perform=self.perform,
         )
-        self._lanes_reporter = LanesReporter(self.jobs, lambda: [*lanes(), *self._reports.remote_lanes()])
+        self._lanes_reporter = LanesReporter(self.jobs, lambda: [*lanes(), *self.reports.remote_lanes()])
 
     def close(self) -> None:
         """Cancel all jobs."""
@@ -185,7 +185,7 @@ class LeaderService:
         self._held.close()
         self._messenger.close()
         self._lanes_reporter.close()
-        self._reports.close()
+        self.reports.close()
 
     # --- jobs --------------------------------------------------------------------------------------------------
 
@@ -437,19 +437,35 @@ class LeaderService:
         if self.workers.pop(peer, None) is not None:
             for job in list(self.jobs):
                 self.perform(job, job.leader.worker_left(peer, self._loop.time()))
+        self.reports.commits.worker_left(peer)
 
     def heard(self, peer: PeerId) -> None:
         """Note a worker's sign of life."""
         for job in list(self.jobs):
             self.perform(job, job.leader.heard(peer, self._loop.time()))
 
+    def begin_commit(self, step: int, peer: PeerId, item: int, result: bytes) -> Callable[[bool], None]:
+        """Note that the changes of a call are being applied. Returns the function that says whether they were."""
+        job = self._steps.get(step)
+        if job is None or not isinstance(stream := job.leader, StreamLeader):  # a stored map has `CallChanges`
+            return lambda _: None
+        stream.note_commit(item)
+        end = self.reports.commits.begin(step, peer, item, result)
+
+        def end_commit(is_applied: bool) -> None:
+            end(is_applied)
+            if not is_applied and job in self.jobs:
+                self.perform(job, stream.withdraw_commit(item, self._loop.time()))
+
+        return end_commit
+
     def count_in_transit(self, peer: PeerId) -> int:
         """The reports of a worker whose files have not arrived yet."""
-        return self._reports.in_transit[peer]
+        return self.reports.in_transit[peer]
 
     def reported(self, peer: PeerId, message: ToLeader, buffers: Sequence[Buffer]) -> None:
         """Handle a worker's message."""
-        self._reports.received(peer, message, buffers)
+        self.reports.received(peer, message, buffers)
 
     # --- effects -----------------------------------------------------------------------------------------------
 
@@ -539,7 +555,7 @@ class LeaderService:
         self._callers.note_end(step)
         self._held.forget(step)
         self._messenger.forget(step)
-        self._reports.forget(step)
+        self.reports.forget(step)
 
     def _prepare(self, job: RunningJob, effect: PrepareStep) -> None:
         self._steps[effect.step], job.waiting = job, ""

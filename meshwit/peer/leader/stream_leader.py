@@ -21,7 +21,7 @@ from meshwit.lang import compiled_script as ir
 from meshwit.lang.control import Failure
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.task_packing import activities_in
-from meshwit.model.display_text import count_text, one_line
+from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
@@ -39,6 +39,7 @@ from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.policy.permissions import Permission, permissions_of
 from meshwit.peer.protocol.package_versions import ControllerVersion
 from meshwit.peer.protocol.stream_needs import ItemLabel, StreamReport
+from meshwit.peer.sched.assignments import ItemState
 from meshwit.requirements.allowed_functions import PICKLE, PLAIN, SANDBOX, with_any_function
 from meshwit.workspace.file_view.availability import CallerView
 from meshwit.workspace.file_view.view_or_copy import explain_copying
@@ -125,6 +126,7 @@ class StreamLeader(Leader):
             complete=False,
         )
         if for_program:
+            self._step.is_for_caller = True
             self._step.judge = next((worker.id for worker in workers if worker.home), self._step.judge)
         self.verifier.grace_s = NEXT_ITEMS_S
         self.explanations = {1: self._step}
@@ -134,7 +136,6 @@ class StreamLeader(Leader):
         self.prepares_workers = False
         """Workers get the step as soon as it starts, and not with their first items."""
         self._closed = False
-        self._committed: set[int] = set()
         self._shown_numbers = array("q")
         self._expected = self._failed = self._uncounted = self._waiting_at_caller = 0
         self._uncounted_by: dict[str, int] = {}
@@ -178,10 +179,17 @@ class StreamLeader(Leader):
         self._step.scheduler.forbid_duplicates()
 
     def note_commit(self, item: int) -> None:
-        """Note that the changes of a call are being applied, ahead of its result."""
-        if len(self._committed) > 2 * IN_FLIGHT_MAX:
-            self._committed = set(itertools.filterfalse(self._step.settled, self._committed))
-        self._committed.add(item)
+        """Note that the changes of a call are being applied, ahead of its result. It is not repeated from now on."""
+        if self._step.scheduler.assignments.states[item] == ItemState.HELD:
+            self._step.scheduler.assignments.committed.add(item)
+
+    def withdraw_commit(self, item: int, now: float) -> list[Effect]:
+        """Note that the changes of a call were not applied after all."""
+        scheduler = self._step.scheduler
+        scheduler.assignments.committed.discard(item)
+        if self.leads and scheduler.assignments.states[item] == ItemState.ASIDE and not self._step.settled(item):
+            self._dispatcher.apply_effects(self._step, scheduler.bring_back([item], now), now)
+        return self._advance(now)
 
     def note_own_files(self) -> None:
         """Make longer batches from now on: each call has turned out to use files of its own."""
@@ -199,14 +207,9 @@ class StreamLeader(Leader):
         """True if a peer's result for an item will count, and no second copy has started."""
         return self.state is JobState.RUNNING and self._step.scheduler.assignments.is_only_at(item, peer)
 
-    @property
-    def has_home(self) -> bool:
-        """Whether this device runs items too."""
-        return self._step.judge in self._step.workers
-
     def conclude(self, peer: PeerId, item: int) -> bool:
         """Let a peer's coming failure of an item count without a second opinion, unless this device can give one."""
-        if self.has_home or not self.runs_only_at(peer, item):
+        if self._step.checks_exceptions or not self.runs_only_at(peer, item):
             return False
         self._step.concluded.add(item)
         return True
@@ -290,16 +293,6 @@ class StreamLeader(Leader):
         if worker.id in self._step.workers and not self._trusts(worker) and worker.id not in self._untrusted:
             self._dispatcher.left(worker.id, now)  # it had the same owner until now
         return super().worker_joined(self._admit(worker), now)
-
-    def worker_left(self, peer: PeerId, now: float) -> list[Effect]:
-        """Remove a worker that is gone, and warn of calls that may now take effect twice."""
-        held = [item for item in self._committed if self._step.scheduler.assignments.is_held_by(item, peer)]
-        if held and self.state is JobState.RUNNING:
-            self._committed.difference_update(held)
-            self._reported_lost.add(peer)
-            calls = count_text(len(held), "call")
-            self._show(peer, f"was lost while the changes of {calls} were applied, so those may happen twice", now)
-        return super().worker_left(peer, now)
 
     def refused(self, step: int, peer: PeerId, reason: str, now: float) -> list[Effect]:
         """Handle a worker that refuses the step; the stream fails if no other can run it."""

@@ -306,7 +306,7 @@ def take_report(
         step=step,
     )
     outputs = {item: rest for item, text in done.outputs.items() if (rest := text[done.told.get(item, 0) :])}
-    if void := leader.take_recalled(done.step, report.peer, read.numbers):
+    if void := leader.take_void(done.step, report.peer, read.numbers, read.faults):
         results = (each for each in map(ItemResult, read.numbers, read.values, read.seconds) if each.number not in void)
         read = _as_reported(list(results), {item: fault for item, fault in read.faults.items() if item not in void})
     if step := leader.borrowing_step(done.step, report.peer):
@@ -353,8 +353,7 @@ def _accept(
         runs=runs,
     )
     if isinstance(leader, JobLeader) and leader.folder is not None:
-        for peer, reason in leader.folder.take_unfit(done.step):
-            effects += leader.refused(done.step, peer, reason, now)
+        effects += leader.retire(done.step, dict(leader.folder.take_unfit(done.step)), now)
     return effects, read
 
 
@@ -510,4 +509,6 @@ def _fault_of(report: TaskResults, number: int) -> TaskFault:
         pickled=failure.pickled,
         span=failure.span,
         called_in=failure.called_in,
+        discard=failure.discard,
+        has_connected=failure.has_connected,
     )

@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Final, Protocol, assert_never
 
 from meshwit import events
@@ -13,6 +14,7 @@ from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
 from meshwit.outcome import TaskFault
+from meshwit.peer.leader.committed_calls import CommittedCalls
 from meshwit.peer.leader.effects import Effect, WorkerReport
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy
 from meshwit.peer.leader.running_job import RunningJob
@@ -26,6 +28,7 @@ from meshwit.peer.protocol.tasks import (
     ItemsReturned,
     SlotsGranted,
     StepRefused,
+    StepUnguarded,
     TaskProgress,
     TaskResults,
     ToLeader,
@@ -86,6 +89,9 @@ class WorkerReports:
         """Each with its step."""
         self.in_transit: Counter[PeerId] = Counter()
         """Reports whose blobs are being fetched, by worker."""
+        self.commits = CommittedCalls(lambda *report: self._take_results(*report, {}))
+        self.on_results: Callable[[PeerId, TaskResults], None] = lambda *_: None
+        """Called when the leader of a step has been given a report."""
         self._reported: dict[PeerId, tuple[float, list[TaskProgress]]] = {}
 
     def remote_lanes(self) -> Iterator[Lane]:
@@ -105,6 +111,7 @@ class WorkerReports:
 
     def forget(self, step: int) -> None:
         """Stop fetching the results of a step that has ended."""
+        self.commits.forget(step)
         for task, fetched_step in self._fetches.items():
             if fetched_step == step:
                 task.cancel()
@@ -146,6 +153,8 @@ class WorkerReports:
                     self._perform(job, leader.given_back(step, peer, items.numbers, now))
             case StepRefused(step=step, why=reason):
                 self._perform(job, leader.refused(step, peer, reason[:400], now))
+            case StepUnguarded(step=step):
+                self._perform(job, leader.unguarded(step, peer, now))
             case WorkerProcessDied(step=step, worker=worker, cause=cause):
                 self._perform(job, leader.worker_died(step, peer, worker, cause[:400], now))
             case _:
@@ -171,6 +180,8 @@ class WorkerReports:
         job = self._steps.get(report.step)
         if job is None or not report.items.sane:
             return
+        if not self.commits.screen(peer, report, partial(self._take_results, peer, report, buffers, faults)):
+            return
         if IS_DEBUGGING:
             log_debug("results of %d items", len(report.items.numbers))
         received = WorkerReport(peer, report, buffers)
@@ -178,3 +189,4 @@ class WorkerReports:
             job.leader.request("take_report", received, faults, report=received)
         else:
             self._perform(job, *take_report(job.leader, self._codec, self._loop.time(), received, faults))
+        self.on_results(peer, report)

@@ -13,6 +13,8 @@ from typing import Final
 
 import msgspec
 
+from meshwit.attempts.causes import Discard
+from meshwit.attempts.claims import ConnectionClaim
 from meshwit.codec import LargeBytes
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.model.job_options import JobTicket
@@ -305,7 +307,42 @@ class HandoverDone(msgspec.Struct, frozen=True, array_like=True, tag=20):
     epoch: int
 
 
+class StepUnguarded(msgspec.Struct, frozen=True, array_like=True, tag=21):
+    """The step runs the user's code here, and a connection of its tasks may go unnoticed."""
+
+    step: int
+
+
+class ClaimRequest(msgspec.Struct, frozen=True, array_like=True, tag=22):
+    """The attempt at an item of a batch is about to connect, and waits for the `ClaimResponse`.
+
+    Without an `item`, a process is still loading the step.
+    """
+
+    step: int
+    serial: int
+    batch: int
+    item: int | None
+    claim: ConnectionClaim
+
+
+class ClaimResponse(msgspec.Struct, frozen=True, array_like=True, tag=23):
+    """The attempt may connect, unless there is a `refusal`."""
+
+    serial: int
+    refusal: Discard | None
+
+
 ToPeer = OpenStep | AssignBatch | ReturnItems | CancelItems | CloseStep | ResultsDurable
-ToLeader = StepRefused | SlotsGranted | BatchesBegun | TaskResults | ItemsReturned | WorkerHeartbeat | WorkerProcessDied
+ToLeader = (
+    StepRefused
+    | SlotsGranted
+    | BatchesBegun
+    | TaskResults
+    | ItemsReturned
+    | WorkerHeartbeat
+    | WorkerProcessDied
+    | StepUnguarded
+)
 type ToSuccessor = HeldBatches | KeptResults | HandoverDone
-type JobMessage = ToPeer | ToLeader | ToSuccessor
+type JobMessage = ToPeer | ToLeader | ToSuccessor | ClaimRequest | ClaimResponse

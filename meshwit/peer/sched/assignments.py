@@ -120,6 +120,7 @@ class Holder:
         frozen: it has been silent too long, and gets nothing.
         path: the link to it; None at the leader's site.
         costs: what it costs besides the work of its tasks.
+        is_guarded: none of its tasks can connect without a claim.
     """
 
     __slots__ = (
@@ -129,6 +130,7 @@ class Holder:
         "frozen",
         "heard_at",
         "index",
+        "is_guarded",
         "path",
         "peer",
         "queue",
@@ -149,6 +151,7 @@ class Holder:
         self.queue: dict[int, GivenBatch] = {}
         self._slotless: OrderedDict[int, GivenBatch] = OrderedDict()
         self.frozen = False
+        self.is_guarded = True
         self.running_when_frozen: list[int] = []
         self.path: NetworkPath | None = None
         self.reported = False
@@ -219,6 +222,8 @@ class StepAssignments:
         finished: number of finished items.
         unsettled: number of items neither finished nor set aside.
         batches: batches in progress, by number.
+        claims: for a held item, the batch whose attempt has connected. That item has no other attempt.
+        committed: held items whose changes are applied ahead of their results.
     """
 
     def __init__(self, count: int, known: Collection[int] = ()) -> None:
@@ -233,6 +238,8 @@ class StepAssignments:
         self.duplicates: dict[int, int] = {}
         self.abandoned: dict[int, Holder] = {}
         self.earlier: dict[int, list[int]] = {}
+        self.claims: dict[int, GivenBatch] = {}
+        self.committed: set[int] = set()
         self.batches: dict[int, GivenBatch] = {}
         self.finished = self.states.count(ItemState.FINISHED) if known else 0
         self.unsettled = count - self.finished
@@ -319,6 +326,10 @@ class StepAssignments:
             return True
         return self.states[item] == ItemState.HELD and self.run_of(item, peer) is not None
 
+    def list_claimed(self, peer: PeerId) -> list[int]:
+        """The items whose attempts on a peer have connected."""
+        return [item for item, batch in self.claims.items() if batch.owner.peer == peer]
+
     def reopen(self, items: Sequence[int]) -> None:
         """Undo `settle`; the items must be given to a peer at once."""
         self.finished -= sum(self.states[item] == ItemState.FINISHED for item in items)
@@ -359,9 +370,11 @@ class StepAssignments:
         return sorted(numbers - {-1})
 
     def is_only_at(self, item: int, peer: PeerId) -> bool:
-        """True if an item was last given to this peer, and never while it was running."""
+        """True if this peer has claimed an item, or it was last given to this peer, and never while it was running."""
+        if item in self.claims:
+            return self.claims[item].owner.peer == peer
         given = self.given(item) if item >= 0 and item not in self.abandoned else []
-        if given and self.states[item] == ItemState.ASIDE:
+        if given and self.states[item] in (ItemState.PENDING, ItemState.ASIDE):
             return False
         was_copied = any(self.batch_reason[each] in (Reason.DUPLICATE, Reason.MOVED) for each in given)
         return bool(given) and not was_copied and self.peers[self.batch_peer[given[-1]]] == peer
@@ -398,6 +411,9 @@ class StepAssignments:
             for item in items:
                 self.states[item] = state
         self.unsettled -= count
+        for item in items if self.claims or self.committed else ():
+            self.claims.pop(item, None)
+            self.committed.discard(item)
         if state is ItemState.FINISHED:
             self.finished += count
 
@@ -413,6 +429,9 @@ class StepAssignments:
             assert (batch.number in batch.owner.running) != (batch.number in batch.owner.queue)
             primaries += sum(self.primary[item] == batch.number for item in left)
         assert primaries == held, (primaries, held)
+        for item, batch in self.claims.items():
+            assert self.states[item] == ItemState.HELD and self.primary[item] == batch.number
+            assert item not in self.duplicates
         for item, number in self.duplicates.items():
             assert self.states[item] == ItemState.HELD
             other = self.batches[self.primary[item]]

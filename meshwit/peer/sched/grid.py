@@ -174,6 +174,22 @@ class GridScheduler:
         """Treat the items as having side effects from now on."""
         self._stragglers.has_side_effects = True
 
+    def note_unguarded(self, peer: PeerId) -> None:
+        """A task on this peer may connect without a claim."""
+        if peer in self._holders:
+            self._holders[peer].is_guarded = False
+
+    def claim(self, peer: PeerId, batch: int, item: int, now: float) -> list[Effect]:
+        """An attempt is about to connect. It may if `assignments.claims` has its batch afterwards."""
+        given = self.assignments.run_of(item, peer) if self.assignments.is_held_by(item, peer) else None
+        is_current = given is not None and self.assignments.states[item] == ItemState.HELD
+        return self._stragglers.claim(given, item, now) if given and is_current and given.number == batch else []
+
+    def take_lost_claims(self) -> list[int]:
+        """Return the items that have become pending again although they had connected, since their peers were lost."""
+        items, self._stragglers.lost_claims = self._stragglers.lost_claims, []
+        return items
+
     def expect_items(self, count: int) -> None:
         """Note how many more items the caller is going to append."""
         self._forecast.unsent = count

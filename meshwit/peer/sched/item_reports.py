@@ -147,5 +147,7 @@ class ItemReports:
             assignments.release(batch, 1, work, now)
             if batch.left == 0:
                 self._stragglers.forget(batch)
+            assignments.claims.pop(item, None)
+            assignments.committed.discard(item)
             assignments.states[item] = ItemState.PENDING
             self._forecast.pending.put((item,))

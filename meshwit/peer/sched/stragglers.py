@@ -18,6 +18,9 @@ silent peer.
 - **Silence.** A peer that is silent for much longer than its tasks should take is believed frozen: its items are
   pending again at once. If it wakes and finishes one first, that result counts. Only a peer that is gone counts
   against its items.
+- **Connections.** An attempt that has claimed its item for a connection is the only one, and stays where it is. The
+  tasks of a step are alike, so from then on none is duplicated, and a silent peer gets `LOST_S`. The same holds from
+  the start for the tasks on a peer that might not notice a connection.
 """
 
 import heapq
@@ -68,6 +71,7 @@ class Stragglers:
         once: nothing runs a second time: no duplicates, no moving, and items of a lost peer are set aside.
         duplicates_overdue: False keeps overdue tasks within the limit on waste too.
         has_side_effects: only the items of a lost peer run a second time.
+        lost_claims: those of them that had connected. Its reader empties it.
     """
 
     def __init__(
@@ -85,6 +89,7 @@ class Stragglers:
         self._returns: Counter[int] = Counter()
         self._restarts: Counter[int] = Counter()
         self._recalled: deque[GivenBatch] = deque()
+        self.lost_claims: list[int] = []
 
     @property
     def idle(self) -> bool:
@@ -257,7 +262,7 @@ class Stragglers:
     def choose_restart(self, batch: GivenBatch, item: int, now: float) -> Holder | None:
         """Return the peer on which the stalled task of a batch should start again; None if it should go on."""
         forecast, holder, work = self._forecast, batch.owner, batch.left_work / batch.left
-        if self.once or forecast.home is None or batch.twin >= 0:
+        if self.once or forecast.home is None or batch.twin >= 0 or item in self._assignments.claims:
             return None
         forecast.update_totals(now)
         working_s = forecast.task_s(holder, work) + forecast.return_s(holder)
@@ -304,6 +309,7 @@ class Stragglers:
         late = [
             (now + forecast.remaining_s(batch, now), batch)
             for holder in forecast.working()
+            if holder.is_guarded
             for batch in holder.running.values()
             if batch.twin < 0 and self._assignments.batch_reason[batch.number] != Reason.REPEATED
         ]
@@ -353,6 +359,22 @@ class Stragglers:
         if lost <= room and end - now > _MOVE_GAIN * (moving + length):
             return self._restart(taker, batch, moving, now)
         return []
+
+    def claim(self, batch: GivenBatch, item: int, now: float) -> list[Effect]:
+        """Make one of the attempts at an item the only one. That is the attempt of this batch, if possible."""
+        assignments, effects = self._assignments, list[Effect]()
+        self.has_side_effects, loser = True, assignments.other_run(item, batch)
+        if loser is not None:
+            # An attempt that nobody guards may have connected already.
+            loser = batch if batch.owner.is_guarded and not loser.owner.is_guarded else loser
+            items = [each for each in assignments.unsettled_items(loser) if each in assignments.duplicates]
+            self.lose(loser, items, self._forecast.pending.work_of(items), now)
+            effects.append(Drop(loser.owner.peer, items))
+        if loser is not batch:
+            assignments.claims[item] = batch
+            if (ghost := assignments.abandoned.pop(item, None)) is not None and ghost is not batch.owner:
+                effects.append(Drop(ghost.peer, [item]))
+        return effects
 
     # --- waste --------------------------------------------------------------------------------------------------
 
@@ -434,7 +456,8 @@ class Stragglers:
             return float("inf")
         if config.beats:
             delay_s = holder.path.delay_s if holder.path else 0.0
-            patience_s = LOST_S if self.once or self.has_side_effects else self._patience_s
+            may_have_effects = self.once or self.has_side_effects or not holder.is_guarded
+            patience_s = LOST_S if may_have_effects else self._patience_s
             return holder.heard_at + delay_s + max(config.silence_min_s, patience_s)
         if not rates.measured:
             return float("inf")
@@ -458,6 +481,10 @@ class Stragglers:
         assignments, pending = self._assignments, self._forecast.pending
         waiting: list[int] = []
         lost: list[int] = []
+        self._keep_committed(holder, now)
+        for item in assignments.list_claimed(holder.peer):
+            del assignments.claims[item]
+            self.lost_claims.append(item)
         for batch in holder.batches():
             items = assignments.unsettled_items(batch)
             running = batch.started
@@ -482,6 +509,16 @@ class Stragglers:
             return [TakeBack(holder.peer, waiting)]
         lost += holder.running_when_frozen if holder.frozen else []
         return [Lost(holder.peer, lost, final=False)] if lost else []
+
+    def _keep_committed(self, holder: Holder, now: float) -> None:
+        """Set aside the items whose changes are applied. Their results come from the peer, or from their commits."""
+        assignments = self._assignments
+        for item in sorted(assignments.committed):
+            if (batch := assignments.run_of(item, holder.peer)) is not None:
+                assignments.release(batch, 1, self._forecast.pending.work_of((item,)), now)
+                assignments.settle([item], ItemState.ASIDE)
+                if not batch.left:
+                    self.forget(batch)
 
     def _set_aside_of(self, holder: Holder, now: float, *, gone: bool) -> list[Effect]:
         assignments = self._assignments

@@ -6,14 +6,14 @@ import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.model.ids import PeerId
-from meshwit.peer.protocol.tasks import AssignBatch, BlobRef, OpenStep, ToLeader, ToSuccessor
+from meshwit.peer.protocol.tasks import AssignBatch, BlobRef, ClaimRequest, OpenStep, ToLeader, ToSuccessor
 
 
 class SendToLeader(msgspec.Struct, frozen=True):
     """Send a message to a leader, with its buffers."""
 
     leader: PeerId
-    message: ToLeader | ToSuccessor
+    message: ToLeader | ToSuccessor | ClaimRequest
     buffers: Sequence[Buffer] = ()
 
 

@@ -9,8 +9,18 @@ from collections.abc import Sequence
 
 import msgspec
 
+from meshwit.attempts.claims import ClaimKind, ConnectionClaim
 from meshwit.peer.protocol.replication import Term
-from meshwit.peer.protocol.tasks import BatchesBegun, HandoverDone, ItemsReturned, KeptResults, OpenStep, span
+from meshwit.peer.protocol.tasks import (
+    BatchesBegun,
+    ClaimRequest,
+    HandoverDone,
+    ItemsReturned,
+    KeptResults,
+    OpenStep,
+    StepUnguarded,
+    span,
+)
 from meshwit.peer.worker.effects import Effect, ForgetItems, SendToLeader
 from meshwit.peer.worker.hosted_step import HostedStep
 from meshwit.peer.worker.orphaned_steps import HELD_NUMBERS_MAX, OrphanedSteps, StepHandover
@@ -98,6 +108,15 @@ def send_settled(
 
 
 def report_begun(step: HostedStep) -> list[Effect]:
-    """Report to the leader which adopted batches have begun."""
-    begun = [batch.number for batch in step.running.values() if batch.begun and batch.wanted]
-    return [SendToLeader(step.leader, BatchesBegun(step.opened.step, begun))] if begun else []
+    """Report to the leader which adopted batches have begun, and which of their tasks have connected."""
+    begun = [batch for batch in step.running.values() if batch.begun and batch.wanted]
+    effects: list[Effect] = []
+    if begun:
+        effects.append(SendToLeader(step.leader, BatchesBegun(step.opened.step, [batch.number for batch in begun])))
+    for batch in step.running.values():
+        for item in sorted(batch.connected) if batch.wanted else ():
+            request = ClaimRequest(step.opened.step, 0, batch.number, item, ConnectionClaim(ClaimKind.CONNECTED))
+            effects.append(SendToLeader(step.leader, request))
+    if step.is_unguarded:
+        effects.append(SendToLeader(step.leader, StepUnguarded(step.opened.step)))
+    return effects

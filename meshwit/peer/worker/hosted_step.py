@@ -50,9 +50,10 @@ class RunningBatch:
         begun: a worker process has it.
         settled: items of which nothing more will come; noted for replicated and counted steps only.
         wanted: False if a new leader adopted the step without this batch, or the device gave way.
+        connected: items whose tasks have connected, and have not ended.
     """
 
-    __slots__ = ("begun", "blobs", "gpus", "is_recalled", "items", "number", "settled", "wanted")
+    __slots__ = ("begun", "blobs", "connected", "gpus", "is_recalled", "items", "number", "settled", "wanted")
 
     def __init__(
         self, number: int, items: Sequence[int], gpus: tuple[str, ...] = (), blobs: Sequence[BlobRef] = ()
@@ -63,6 +64,7 @@ class RunningBatch:
         self.items = items
         self.begun = self.is_recalled = False
         self.settled: set[int] = set()
+        self.connected: set[int] = set()
         self.wanted = True
 
     def unsettled(self) -> Sequence[int]:
@@ -92,6 +94,7 @@ class HostedStep:
         capacity: the most tasks for which the device has those.
         is_counted: its batches never queue in the pool, since they hold resources or start processes of their own.
         is_privileged: it was prepared with the rights of this device's owner, which another leader must not inherit.
+        is_unguarded: see `StepUnguarded`.
         runs_code: see `TaskSetup`.
         sent: count of results that were numbered since then.
         tasks_per_slot: more than 1 if its tasks share slots.
@@ -109,6 +112,7 @@ class HostedStep:
         "is_counted",
         "is_privileged",
         "is_satisfied",
+        "is_unguarded",
         "leader",
         "missing",
         "number",
@@ -135,7 +139,7 @@ class HostedStep:
         self.missing = self.awaits_environment = False
         self.capacity = TASKS_UNLIMITED
         self.tasks_per_slot = 1
-        self.is_counted = self.is_privileged = self.runs_code = False
+        self.is_counted = self.is_privileged = self.is_unguarded = self.runs_code = False
         self.set_leader(leader, opened, number, now)
 
     def set_leader(self, leader: PeerId, opened: OpenStep, opening: int, now: float) -> None:

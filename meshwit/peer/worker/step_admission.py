@@ -18,6 +18,7 @@ from meshwit.peer.policy.permissions import Permission, permissions_of
 from meshwit.peer.policy.work_kinds import task_kinds
 from meshwit.peer.protocol.package_versions import describe_mismatch
 from meshwit.peer.protocol.tasks import OpenStep
+from meshwit.plugins.packages import package_of
 from meshwit.plugins.registry import Registry
 from meshwit.pycall.caller_context import CallerContext, name_call_journal
 from meshwit.requirements.allowed_functions import PICKLE, RUNS_CODE
@@ -180,6 +181,9 @@ class StepAdmission:
             call.runs_program or call.effect or call.local for call in called
         ):
             fields["job"], fields["title"] = opened.job, opened.title
+        is_foreign_code = any(package_of(reference) != "meshwit" for reference in controllers)
+        is_python_call = any(each.name.startswith("Python.") for each in called)
+        fields["watches_connections"] = (is_foreign_code or is_python_call) and not is_sandboxed
         if opened.plain_results:
             fields["plain_results"] = True
         calling = opened.calling

@@ -387,16 +387,18 @@ class TaskHost:
     def give_way(self, now: float) -> list[Effect]:
         """Kill the tasks of the steps that this device rests for, and return their items, which is not a failure.
 
-        Tasks that must not run twice are left to finish.
+        Tasks that must not run twice, or have connected, are left to finish.
         """
         for step in [each for each in self._all_steps() if self.slot_grants.rests_for(each) and not each.opened.once]:
             if step.orphaned_at is not None:
-                if step.busy:
+                if step.busy and not any(batch.connected for batch in step.running.values()):
                     self._drop(step, cancel=True)
                 continue
             returned = [item for waiting in step.queue for item in waiting.batch.items.numbers]
             step.queue.clear()
             for number, batch in step.running.items():
+                if batch.connected:
+                    continue
                 returned += batch.unsettled() if batch.wanted else ()
                 batch.settled.update(batch.items)
                 batch.wanted = False
@@ -584,6 +586,10 @@ class PoolBatches:
         if step is None or not step.running[number].wanted:
             return []
         sent = 0
+        if connected := step.running[number].connected:
+            connected.difference_update(results.items.numbers)
+            # Unless they are noted, giving way would return these items as unfinished.
+            step.running[number].settled.update(results.items.numbers)
         step.returns_files = bool(results.blobs) and step.leader != self._me
         if step.replicated or step.is_counted:
             step.running[number].settled.update(results.items.numbers)

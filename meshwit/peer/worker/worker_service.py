@@ -40,6 +40,7 @@ from meshwit.peer.protocol.tasks import (
     ResultsDurable,
     ReturnItems,
     SlotsGranted,
+    StepUnguarded,
     TaskProgress,
     TaskResults,
     ToPeer,
@@ -48,6 +49,7 @@ from meshwit.peer.protocol.tasks import (
     span,
 )
 from meshwit.peer.worker import effects as do
+from meshwit.peer.worker.connection_claims import ConnectionClaims
 from meshwit.peer.worker.file_view_fallback import StepViews
 from meshwit.peer.worker.hosted_step import HostedStep
 from meshwit.peer.worker.output_streaming import EarlyOutputs
@@ -163,6 +165,7 @@ class WorkerService:
         """See `ViewService.access_for`."""
         self.capabilities: Mapping[str, object] = {}
         self._send = send
+        self.claims = ConnectionClaims(self.host, send)
         self._loop = asyncio.get_running_loop()
         self._left: dict[int, int] = {}
         self._step_of: dict[int, int] = {}
@@ -515,6 +518,8 @@ class WorkerService:
                 if step and step.number != effect.number:  # a new leader has prepared it anew, and gets the repeats
                     return
                 prepare(setup.fields, make_pool, kept_for=tenant if is_plain else None)
+                if step and setup.fields["watches_connections"] and isinstance(self.pools.shared, WorkerPool):
+                    self._report_unguarded(step)
                 self._templates.close(effect.number)
                 if tenant and is_plain and not is_remote:
                     self._templates.open_at_home(effect.number, opened)
@@ -567,6 +572,8 @@ class WorkerService:
         self._count_exactly(step.number)
         if UNGUARDED in self.capabilities and not (viewed.is_training or is_home):
             self._loop.call_soon(self._announce, step, UNGUARDED_NOTE)
+        if UNGUARDED in self.capabilities or viewed.is_training:
+            self._report_unguarded(step)
         variables = paths.add_drivers(variables)
         fields = self.admission.move_into_view(setup, opened, variables)
 
@@ -592,6 +599,10 @@ class WorkerService:
         access = self.view_access(step.number, step.leader, "templates")
         template = msgspec.structs.replace(shared, access=access, live_paths=())
         prepare_views(shared, None if opened.resources.gpu_count else template)  # CUDA reads its variable only once
+
+    def _report_unguarded(self, step: HostedStep) -> None:
+        step.is_unguarded = True
+        self._send(step.leader, StepUnguarded(step.opened.step))
 
     def _announce(self, step: HostedStep, note: str) -> None:
         if self.host.hosted(step.number) is step:
@@ -666,7 +677,8 @@ class WorkerService:
         self._step_of[effect.number] = effect.step
         self._views.note_batch(effect.step, effect.number)
         items = EncodedItems(effect.batch.header, effect.buffers, len(numbers))
-        batch = TaskBatch(effect.step, effect.number, items, numbers, effect.gpus, effect.batch.blobs)
+        on_claim = partial(self.claims.ask, effect.number)
+        batch = TaskBatch(effect.step, effect.number, items, numbers, effect.gpus, effect.batch.blobs, on_claim)
         try:
             if template := self._templates.note_batch(effect.step, partial(self._read_pickles, effect)):
                 self.pools.use_template(effect.step, template)
@@ -698,6 +710,8 @@ class WorkerService:
         self._begun_lately.clear()
 
     def _on_results(self, results: BatchResults) -> None:
+        # The device learns from these failures too, but they stand.
+        final = {item: failure for item, failure in results.failures.items() if failure.has_connected}
         if results.failures:
             number = self._step_of.get(results.batch_id, 0)
             results.failures = self._views.screened(number, results.batch_id, results.failures)
@@ -720,7 +734,8 @@ class WorkerService:
                 worker=results.worker,
                 failures=self.environments.screened(
                     self._step_of.get(results.batch_id, 0), results.batch_id, results.failures
-                ),
+                )
+                | final,
                 outputs=outputs,
                 blobs=list(results.blobs),
                 told=reported,

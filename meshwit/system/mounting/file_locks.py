@@ -9,8 +9,9 @@ import sys
 import time
 from collections.abc import Callable, Container, Iterable, Sequence, Set
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
+from meshwit.system.connections import list_descriptors
 from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.linux_constants import F_OFD_SETLK
 
@@ -27,6 +28,44 @@ _RETRY_S: Final = 0.002
 def hold_file_locks(paths: Iterable[bytes], patience_s: float) -> contextlib.ExitStack:
     """Lock existing files against both `flock` and `lockf`: all or none, so nobody deadlocks. Raises OSError."""
     return _lock_all([partial(_lock, path) for path in paths], patience_s)
+
+
+def lock_by_name(path: bytes) -> contextlib.ExitStack | None:
+    """Lock whatever has a name now, as `hold_file_locks` does. Returns None if it is locked. Raises OSError.
+
+    If the name is free, it gets an empty file: the task that has asked still has it open, and means the next one.
+    """
+    with contextlib.suppress(FileExistsError):
+        os.close(open_descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666))
+    with contextlib.suppress(BlockingIOError), contextlib.ExitStack() as stack:
+        # Whoever held the lock before may have replaced or removed the file.
+        if os.path.samestat(os.fstat(_lock(path, stack)), os.stat(path)):
+            return stack.pop_all()
+    return None
+
+
+class OpenFiles(NamedTuple):
+    """What some processes have open.
+
+    Attributes:
+        paths: all their files.
+        locks: those of the examined paths that they have locked, each with whether any of those locks is exclusive.
+    """
+
+    paths: set[bytes]
+    locks: dict[bytes, bool]
+
+
+def list_open_files(pids: Iterable[int], examined: Container[bytes]) -> OpenFiles:
+    """Look at the descriptors of processes. /proc/locks would make the whole system wait."""
+    found = OpenFiles(set(), {})
+    for pid, descriptor, link in list_descriptors(pids):
+        found.paths.add(path := link.removesuffix(b" (deleted)"))
+        if path in examined:
+            with contextlib.suppress(OSError), open(f"/proc/{pid}/fdinfo/{descriptor}", "rb", buffering=0) as file:
+                if locks := [line for line in file.read().splitlines() if line.startswith(b"lock:")]:
+                    found.locks[path] = found.locks.get(path, False) or any(b" WRITE " in line for line in locks)
+    return found
 
 
 def exclude_lock_holders(
@@ -79,7 +118,7 @@ def _identify(paths: Iterable[bytes]) -> dict[tuple[int, int], tuple[int, bytes]
     return found
 
 
-def _lock_all(steps: Sequence[Callable[[contextlib.ExitStack], None]], patience_s: float) -> contextlib.ExitStack:
+def _lock_all(steps: Sequence[Callable[[contextlib.ExitStack], object]], patience_s: float) -> contextlib.ExitStack:
     """Take all locks or none. Releasing them before each pause avoids a deadlock with a program that holds one."""
     until = time.monotonic() + patience_s
     while True:
@@ -95,7 +134,7 @@ def _lock_all(steps: Sequence[Callable[[contextlib.ExitStack], None]], patience_
         time.sleep(_RETRY_S)
 
 
-def _lock(path: bytes, stack: contextlib.ExitStack) -> None:
+def _lock(path: bytes, stack: contextlib.ExitStack) -> int:
     is_writable = os.path.isfile(path) and os.access(path, os.W_OK)
     descriptor = open_descriptor(path, (os.O_RDWR if is_writable else os.O_RDONLY) | os.O_NONBLOCK)
     stack.callback(os.close, descriptor)
@@ -104,6 +143,7 @@ def _lock(path: bytes, stack: contextlib.ExitStack) -> None:
     if is_writable:
         with contextlib.suppress(PermissionError):  # NFS has one kind of lock, which is now held
             fcntl.fcntl(descriptor, F_OFD_SETLK, _WHOLE_FILE.pack(fcntl.F_WRLCK))
+    return descriptor
 
 
 def _share(path: bytes, stack: contextlib.ExitStack, *, is_exclusive: bool, is_held: bool) -> None:

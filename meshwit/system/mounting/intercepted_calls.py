@@ -4,48 +4,88 @@ import contextlib
 import ctypes
 import errno
 import fcntl
+import ipaddress
 import itertools
 import os
 import select
+import socket
 import struct
 import sys
+import threading
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-from meshwit.system.mounting.launcher import ACCESSES, CONNECT, MMAP, MOVES, PTRACE_TRACEME
-from meshwit.system.mounting.local_services import TcpServer, read_server
+from meshwit.system.connections import Server
+from meshwit.system.mounting import launcher
 
 _REQUEST: Final = struct.Struct("=QI4xi12x5Q8x")
 """A request holds its key, the thread, the number of the call, and the first five arguments."""
 _RESPONSE: Final = struct.Struct("=QqiI")
-_RECEIVE, _SEND, _CONTINUE = 0xC0502100, 0xC0182101, 1
+_RECEIVE, _SEND, _IS_VALID, _CONTINUE = 0xC0502100, 0xC0182101, 0x80082102, 1
 _AT_FDCWD: Final = -100
 _PATH_BYTES_MAX: Final = 4096
+_ADDRESS_BYTES_MAX: Final = 128
+_ADDRESS_AT: Final[dict[int, slice]] = {socket.AF_INET: slice(4, 8), socket.AF_INET6: slice(8, 24)}
+_UNKNOWN_SERVER: Final = Server("unknown", 1)
+
+
+class ConnectCall(NamedTuple):
+    """A `connect` by TCP or a Unix socket, whose path is absolute. `inode` is that of the connecting socket."""
+
+    server: Server
+    inode: int
+
+
+class LockCall(NamedTuple):
+    """A `flock`, or an `fcntl` that takes or releases a lock.
+
+    Attributes:
+        kind: `LOCK_SH`, `LOCK_EX` or `LOCK_UN`.
+        is_pending: returns whether the thread still waits for the answer.
+    """
+
+    thread: int
+    descriptor: int
+    path: bytes
+    kind: int
+    waits: bool
+    is_pending: Callable[[], bool]
+
+
+type SlowAnswer = Callable[[], int]
+"""Waits, and returns the error with which a call fails, or 0 to let the kernel perform it."""
 
 
 class CallHandlers(NamedTuple):
     """What to do about each kind of call. Paths are absolute.
 
     Attributes:
-        may_connect: decides whether a program may connect to a server.
+        may_connect: decides whether a program may connect to a server. It runs in a thread of its own.
+        note_lock: returns None if the call may go on at once.
+        has_ended: whether the last task has ended.
         release: frees a process that a program is about to trace, since a process can have only one tracer.
         note_move: receives the old and the new path before a program renames a file or links to it.
         may_write: False if a program must be told that a path is not writable, whatever the kernel would say.
         may_map: decides whether a program may change a file through a memory map.
+        note_append: receives a path that a program opens to append.
+        may_start: decides whether a program may start the one at a path.
         note_interruption: called if a signal has ended the wait of a call, which may then have failed with EINTR.
             None if only calls wait that can fail like this anyway.
-        has_ended: whether the view has been closed.
     """
 
-    may_connect: Callable[[TcpServer], bool]
-    release: Callable[[int], None]
-    note_move: Callable[[bytes, bytes], None]
-    may_write: Callable[[bytes], bool]
-    may_map: Callable[[bytes], bool]
-    note_interruption: Callable[[], None] | None
-    has_ended: Callable[[], bool]
+    may_connect: Callable[[ConnectCall], bool]
+    note_lock: Callable[[LockCall], SlowAnswer | None]
+    has_ended: Callable[[], bool] = lambda: False
+    release: Callable[[int], None] = lambda _: None
+    note_move: Callable[[bytes, bytes], None] = lambda *_: None
+    may_write: Callable[[bytes], bool] = lambda _: True
+    may_map: Callable[[bytes], bool] = lambda _: True
+    note_append: Callable[[bytes], None] = lambda _: None
+    may_start: Callable[[bytes], bool] = lambda _: True
+    note_interruption: Callable[[], None] | None = None
 
 
 def answer_calls(notifications: int, handlers: CallHandlers) -> None:
@@ -69,40 +109,118 @@ def answer_calls(notifications: int, handlers: CallHandlers) -> None:
 def _answer_next(notifications: int, handlers: CallHandlers) -> None:
     fcntl.ioctl(notifications, _RECEIVE, request := bytearray(_REQUEST.size))
     key, thread, call, *arguments = _REQUEST.unpack(request)
-    error = 0
+    answer: int | SlowAnswer = 0
     with contextlib.suppress(OSError, OverflowError):  # the kernel reports a bad argument itself
-        error = _judge(handlers, thread, call, arguments)
+        answer = _judge(handlers, thread, call, arguments, partial(_is_pending, notifications, key))
+    if not isinstance(answer, int):  # the other threads of the task must go on meanwhile
+        threading.Thread(target=_answer_slowly, args=(os.dup(notifications), key, answer), daemon=True).start()
+        return
     machine = os.uname().machine
-    is_change = call in (*ACCESSES[machine], *itertools.chain(*MOVES[machine]), MMAP[machine])
+    is_change = call in (
+        *launcher.ACCESSES[machine],
+        *itertools.chain(*launcher.MOVES[machine]),
+        launcher.MMAP[machine],
+    )
     with contextlib.suppress(*([] if is_change else [OSError])):  # `release` itself interrupts the call
-        fcntl.ioctl(notifications, _SEND, _RESPONSE.pack(key, 0, -error, 0 if error else _CONTINUE))
+        _send(notifications, key, answer)
 
 
-def _judge(handlers: CallHandlers, thread: int, call: int, arguments: Sequence[int]) -> int:
+def _answer_slowly(notifications: int, key: int, answer: SlowAnswer) -> None:
+    error = errno.EIO
+    try:
+        error = answer()
+    finally:  # without an answer, the program would wait for ever
+        with open(notifications, "rb", buffering=0), contextlib.suppress(OSError):
+            _send(notifications, key, error)
+
+
+def _send(notifications: int, key: int, error: int) -> None:
+    fcntl.ioctl(notifications, _SEND, _RESPONSE.pack(key, 0, -error, 0 if error else _CONTINUE))
+
+
+def _is_pending(notifications: int, key: int) -> bool:
+    try:
+        fcntl.ioctl(notifications, _IS_VALID, struct.pack("=Q", key))
+    except OSError:
+        return False
+    return True
+
+
+def _judge(
+    handlers: CallHandlers, thread: int, call: int, arguments: Sequence[int], is_pending: Callable[[], bool]
+) -> int | SlowAnswer:
     """Return the error with which a call fails, or 0 to let the kernel perform it."""
     machine, (first, second, third, fourth, fifth) = os.uname().machine, arguments
-    plain_moves, relative_moves = MOVES[machine]
-    if call == CONNECT[machine]:
-        server = read_server(thread, _as_int(first), second)
-        return errno.ECONNREFUSED if server and not handlers.may_connect(server) else 0
-    if place := ACCESSES[machine].get(call):
+    plain_moves, relative_moves = launcher.MOVES[machine]
+    if call == launcher.CONNECT[machine]:
+        if (connect := _read_connect(thread, _as_int(first), second, _as_int(third))) is None:
+            return 0
+        return lambda: 0 if handlers.may_connect(connect) else errno.ECONNREFUSED
+    if call in (launcher.FLOCK[machine], launcher.FCNTL[machine]):
+        if call == launcher.FLOCK[machine]:
+            kind, waits = _as_int(second) & ~fcntl.LOCK_NB, not second & fcntl.LOCK_NB
+        else:
+            kinds = {fcntl.F_RDLCK: fcntl.LOCK_SH, fcntl.F_WRLCK: fcntl.LOCK_EX}
+            kind = kinds.get(int.from_bytes(_read_memory(thread, third, 2), sys.byteorder), fcntl.LOCK_UN)
+            waits = launcher.LOCK_COMMANDS[_as_int(second)]
+        path = _locate_descriptor(thread, first).removesuffix(b" (deleted)")
+        return handlers.note_lock(LockCall(thread, _as_int(first), path, kind, waits, is_pending)) or 0
+    if place := launcher.ACCESSES[machine].get(call):
         path = _read_path(thread, first if place > 1 else _AT_FDCWD, arguments[place - 1])
         return 0 if handlers.may_write(path) else errno.EACCES
-    if call == MMAP[machine]:
+    if call == launcher.MMAP[machine]:
         return 0 if handlers.may_map(_locate_descriptor(thread, fifth)) else errno.EACCES
-    if call in plain_moves:
+    if call == launcher.EXECVE[machine]:
+        return 0 if handlers.may_start(_read_path(thread, _AT_FDCWD, first)) else errno.EPERM
+    if place := launcher.OPENS[machine].get(call):
+        handlers.note_append(_read_path(thread, first if place > 1 else _AT_FDCWD, arguments[place - 1]))
+    elif call in plain_moves:
         handlers.note_move(_read_path(thread, _AT_FDCWD, first), _read_path(thread, _AT_FDCWD, second))
     elif call in relative_moves:
         handlers.note_move(_read_path(thread, first, second), _read_path(thread, third, fourth))
     else:
-        handlers.release(thread if _as_int(first) == PTRACE_TRACEME else second)
+        handlers.release(thread if _as_int(first) == launcher.PTRACE_TRACEME else second)
     return 0
+
+
+def _read_connect(thread: int, descriptor: int, address: int, size: int) -> ConnectCall | None:
+    """Return None for a call that cannot reach another program, or reaches only a service."""
+    try:
+        data = _read_memory(thread, address, max(0, min(size, _ADDRESS_BYTES_MAX)))
+    except PermissionError:  # a program that hides its memory may connect to anything
+        return ConnectCall(_UNKNOWN_SERVER, 0)
+    family, link = int.from_bytes(data[:2], sys.byteorder), b"/proc/%d/fd/%d" % (thread, descriptor)
+    if family == socket.AF_UNIX:
+        name = data[2:] if data[2:3] == b"\0" else data[2:].partition(b"\0")[0]
+        is_relative = not name.startswith((b"/", b"\0"))
+        server = Server.parse(os.path.join(_locate_descriptor(thread, _AT_FDCWD), name) if is_relative else name)
+    elif (place := _ADDRESS_AT.get(family)) and len(data) >= place.stop and _may_be_tcp(link):
+        host = ipaddress.ip_address(data[place])
+        server = Server(str(getattr(host, "ipv4_mapped", None) or host), int.from_bytes(data[2:4], "big"))
+    else:
+        return None
+    return None if server.is_service else ConnectCall(server, os.stat(link).st_ino)
+
+
+def _may_be_tcp(link: bytes) -> bool:
+    """Return False if a socket is known not to use TCP.
+
+    The C library connects UDP sockets without sending anything, to sort the addresses of a name.
+    """
+    try:
+        return b"TCP" in os.getxattr(link, "system.sockprotoname")
+    except OSError:
+        return True
+
+
+def _read_memory(thread: int, address: int, size: int) -> bytes:
+    with open(f"/proc/{thread}/mem", "rb", buffering=0) as memory:
+        return os.pread(memory.fileno(), size, address)
 
 
 def _read_path(thread: int, folder: int, address: int) -> bytes:
     """Return the absolute path that a thread means by a string in its memory and a folder descriptor."""
-    with open(f"/proc/{thread}/mem", "rb", buffering=0) as memory:
-        path = os.pread(memory.fileno(), _PATH_BYTES_MAX, address).partition(b"\0")[0]
+    path = _read_memory(thread, address, _PATH_BYTES_MAX).partition(b"\0")[0]
     return path if path.startswith(b"/") else os.path.join(_locate_descriptor(thread, folder), path)
 
 

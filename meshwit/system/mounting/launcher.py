@@ -13,7 +13,7 @@ It obeys the process at the other end of a socket, which serves the mount:
     ("attach", target), with such a descriptor  -> ("attached",)
     ("enter", [(source, target), ...])          -> ("entered",)
     ("cover", folder, lower, kept)              -> ("covered",), with a descriptor; see `LauncherLink.cover`
-    ("intercept", connections, changes)         -> ("intercepting",), with a descriptor for `intercepted_calls`
+    ("intercept", kinds)                        -> ("intercepting",), with a descriptor for `intercepted_calls`
     ("watch", whether)                          -> ("watching",); see `_watch`
     ("spawn", arguments, folder, variables, umask), with descriptors
                                                 -> ("started", pid), then ("ended", code, has_descendants, has_sigill)
@@ -49,7 +49,7 @@ SYNC_S = 1.0
 """Output that a running program has written reaches the server within this time, even if it keeps the file open."""
 _CLONE_NEWNS, _CLONE_NEWUSER = 0x20000, 0x10000000
 _MS_NOSUID_NODEV, _MS_RBIND, _MNT_DETACH = 6, 0x5000, 2
-_PR_SET_CHILD_SUBREAPER = 36
+_PR_SET_CHILD_SUBREAPER, _PR_SET_NO_NEW_PRIVS = 36, 38
 _PIVOT_ROOT = {"x86_64": 155, "aarch64": 41, "riscv64": 41, "ppc64le": 203, "armv7l": 218, "i686": 217}
 """Numbers of the system call, which only some C libraries wrap."""
 CONNECT = {"x86_64": 42, "aarch64": 203}
@@ -57,6 +57,15 @@ MOVES = {"x86_64": ((82, 86), (264, 265, 316)), "aarch64": ((), (37, 38, 276))}
 """The numbers of `rename` and `link`, and of their variants that take folder descriptors."""
 ACCESSES = {"x86_64": {21: 1, 269: 2, 439: 2}, "aarch64": {48: 2, 439: 2}}
 """The numbers of `access` and its variants, each with the place of its mode among the arguments."""
+FLOCK = {"x86_64": 73, "aarch64": 32}
+FCNTL = {"x86_64": 72, "aarch64": 25}
+LOCK_COMMANDS = {6: False, 7: True, 37: False, 38: True}
+"""F_SETLK, F_SETLKW and their variants for open file descriptions, each with whether it waits."""
+OPENS = {"x86_64": {2: 1, 257: 2}, "aarch64": {56: 2}}
+"""The numbers of `open` and `openat`, each with the place of its flags among the arguments."""
+EXECVE = {"x86_64": 59, "aarch64": 221}
+CONNECTIONS, CHANGES, APPENDS, PROGRAMS, TRACES = 1, 2, 4, 8, 16
+"""The kinds of calls that can be intercepted; see `_build_filter`."""
 MMAP = {"x86_64": 9, "aarch64": 222}
 _PROT_WRITE, _MAP_SHARED, _MAP_ANONYMOUS = 2, 1, 0x20
 _OPEN_TREE, _MOVE_MOUNT, _AT_FDCWD, _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 428, 429, -100, 1, 4
@@ -222,21 +231,8 @@ class ViewLauncher:
             mounts.pop_all()
             send_message(self._channel, ("covered",), [written])
 
-    def _intercept(self, connections: bool = True, changes: bool = False) -> None:
-        """Have the calls of `_build_filter` wait for the server. Before Linux 5.5, it could not let one continue."""
-        system = os.uname()
-        version = [int(part) for part in system.release.replace("-", ".").split(".")[:2] if part.isdigit()]
-        if system.machine not in _SECCOMP or version < [5, 5]:
-            raise OSError(errno.ENOSYS, "")
-        seccomp = _SECCOMP[system.machine][0]
-        steps = _build_filter(system.machine, connections, changes, is_watching=self._is_watching)
-        code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
-        set_filter, with_listener_at_full_speed, waits_killably = 1, 12, 32
-        program = struct.pack("HP", len(steps), ctypes.addressof(code))
-        # From Linux 5.19 on, a signal need not interrupt a call that the server has begun to answer.
-        # But `_release` must be able to interrupt one.
-        flags = with_listener_at_full_speed | (waits_killably if version >= [5, 19] and not self._is_watching else 0)
-        listener = _call("syscall", ctypes.c_long(seccomp), set_filter, flags, program)
+    def _intercept(self, kinds: int) -> None:
+        listener = install_filter(kinds | (TRACES if self._is_watching else 0))
         send_message(self._channel, ("intercepting",), [listener])
         os.close(listener)
 
@@ -318,13 +314,35 @@ class ViewLauncher:
         return ("cleared",)
 
 
-def _build_filter(
-    machine: str, connections: bool, changes: bool, *, is_watching: bool
-) -> list[tuple[int, int, int, int]]:
+def install_filter(kinds: int) -> int:
+    """Have these kinds of calls wait for a server, in this thread and all that it starts. Raises OSError.
+
+    Returns the descriptor for `intercepted_calls`. Before Linux 5.5, a server could not let a call continue.
+    """
+    system = os.uname()
+    version = [int(part) for part in system.release.replace("-", ".").split(".")[:2] if part.isdigit()]
+    if system.machine not in _SECCOMP or version < [5, 5]:
+        raise OSError(errno.ENOSYS, "")
+    steps = _build_filter(system.machine, kinds)
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+    set_filter, with_listener_at_full_speed, waits_killably = 1, 12, 32
+    program = struct.pack("HP", len(steps), ctypes.addressof(code))
+    # From Linux 5.19 on, a signal need not interrupt a call that the server has begun to answer.
+    # But `_release` must be able to interrupt one.
+    flags = with_listener_at_full_speed | (waits_killably if version >= [5, 19] and not kinds & TRACES else 0)
+    return _call("syscall", ctypes.c_long(_SECCOMP[system.machine][0]), set_filter, flags, program)
+
+
+def forgo_privileges() -> None:
+    """Keep this thread and all that it starts from gaining privileges. An ordinary user needs that for a filter."""
+    _call("prctl", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+
+
+def _build_filter(machine: str, kinds: int) -> list[tuple[int, int, int, int]]:
     """Build a BPF program that selects the calls which wait for the server.
 
-    The `changes` are those that move a file, map it for writing, or ask whether it is writable. While programs are
-    traced, the calls that begin another trace are selected too.
+    `CONNECTIONS` come with the calls that take locks. `CHANGES` are those that move a file, map it for writing, or ask
+    whether it is writable. `APPENDS` open a file for that, `PROGRAMS` start one, and `TRACES` begin to trace a process.
 
     A step is an operation, the steps to skip if its test holds, those to skip otherwise, and an operand.
     """
@@ -333,9 +351,20 @@ def _build_filter(
     number_at, arch_at, first_argument_at = 0, 4, 16
     notify, allow = (6, 0, 0, 0x7FC00000), (6, 0, 0, 0x7FFF0000)
     steps = [(load, 0, 0, arch_at), (compare, 1, 0, arch), allow, (load, 0, 0, number_at)]
-    plain_moves, relative_moves = MOVES[machine]
-    for number in (*([CONNECT[machine]] if connections else ()), *((*plain_moves, *relative_moves) if changes else ())):
+    (plain_moves, relative_moves), changes = MOVES[machine], kinds & CHANGES
+    always = {
+        CONNECTIONS: (CONNECT[machine], FLOCK[machine]),
+        CHANGES: (*plain_moves, *relative_moves),
+        PROGRAMS: (EXECVE[machine],),
+    }
+    for number in (number for kind, numbers in always.items() if kinds & kind for number in numbers):
         steps += [(compare, 0, 1, number), notify]
+    if kinds & CONNECTIONS:
+        steps += [(compare, 0, 2 * len(LOCK_COMMANDS) + 2, FCNTL[machine]), (load, 0, 0, first_argument_at + 8)]
+        steps += [*(step for command in LOCK_COMMANDS for step in ((compare, 0, 1, command), notify)), allow]
+    for number, place in OPENS[machine].items() if kinds & APPENDS else ():
+        steps += [(compare, 0, 4, number), (load, 0, 0, first_argument_at + 8 * place), (test_bits, 0, 1, os.O_APPEND)]
+        steps += [notify, allow]
     for number, place in ACCESSES[machine].items() if changes else ():
         steps += [(compare, 0, 4, number), (load, 0, 0, first_argument_at + 8 * place), (test_bits, 0, 1, os.W_OK)]
         steps += [notify, allow]
@@ -343,7 +372,7 @@ def _build_filter(
         steps += [(compare, 0, 7, MMAP[machine]), (load, 0, 0, first_argument_at + 16), (test_bits, 0, 4, _PROT_WRITE)]
         steps += [(load, 0, 0, first_argument_at + 24), (test_bits, 0, 2, _MAP_SHARED)]
         steps += [(test_bits, 1, 0, _MAP_ANONYMOUS), notify, allow]
-    if is_watching:
+    if kinds & TRACES:
         steps += [(compare, 1, 0, ptrace), allow, (load, 0, 0, first_argument_at)]
         for request in (PTRACE_TRACEME, _PTRACE_ATTACH, _PTRACE_SEIZE):
             steps += [(compare, 0, 1, request), notify]

@@ -141,9 +141,9 @@ class LauncherLink:
         """Replace a folder, but for the `kept` paths in it, by a tmpfs over `lower`. Returns the tmpfs's descriptor."""
         return self._request(("cover", folder, lower, list(kept)))[1][0]
 
-    def intercept_calls(self, *, connections: bool = True, changes: bool = False) -> int:
+    def intercept_calls(self, kinds: int = launcher.CONNECTIONS) -> int:
         """Return a descriptor that `answer_calls` must serve from now on. Call it after `watch_instructions`."""
-        return self._request(("intercept", connections, changes))[1][0]
+        return self._request(("intercept", kinds))[1][0]
 
     def watch_instructions(self, *, is_needed: bool) -> None:
         """Set whether `has_sigill` covers all processes of further programs, by tracing them."""
@@ -231,7 +231,7 @@ class ViewSupport(NamedTuple):
 
     Attributes:
         obstacle: why it cannot mount one.
-        why_unguarded: why its views do not notice connections to `localhost`.
+        why_unguarded: why its views do not notice connections.
     """
 
     obstacle: str = ""

@@ -16,36 +16,11 @@ from fnmatch import fnmatchcase
 from functools import cached_property
 from typing import Final, NamedTuple
 
+from meshwit.attempts.causes import Discard, DiscardReason
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, CopyFindings, Entries, EntryKind, PathEntry
 from meshwit.workspace.observations import KnownUses, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import PathKinds, is_setting
 from meshwit.workspace.paths import display_path, is_bytecode, link_destination, parents
-
-
-class DiscardReason(enum.Enum):
-    """Why an attempt does not count. The values complete "it ..." in a summary."""
-
-    UNSENT = "needed more files"
-    OUTSIDE = "used a path outside the folder"
-    SPELLING = "needed absolute paths as they were typed"
-    PROGRAM = "lacked a program"
-    CONFLICT = "used a file that changed meanwhile"
-    DELETION = "deleted a file on another device"
-    CLEANED = "deleted old files or met a cleaner"
-    SPECIAL = "made a change that only works in place"
-    MARKS = "may have needed the attributes of a file"
-    FAILURE = "failed in a way that had to be checked here"
-    UNUSABLE = "returned changes that could not be applied"
-    PRIVATE = "needed a private file"
-    SERVICE = "used a service of this device"
-    LOCKED = "opened a file that another program had locked"
-    MEMORY = "used this device's /dev/shm"
-    SERVING = "lost access to files"
-    RECALLED = "waited for files for too long"
-    NO_VIEW = "needed something that a view lacks"
-    PROCESSOR = "used an instruction that another processor lacks"
-    SOFTWARE = "could not use the shared software"
-
 
 _OF_FAULTS: Final = {
     ViewFaultKind.SERVING: DiscardReason.SERVING,
@@ -58,14 +33,6 @@ _OF_FAULTS: Final = {
     ViewFaultKind.RECALLED: DiscardReason.RECALLED,
     ViewFaultKind.PROCESSOR: DiscardReason.PROCESSOR,
 }
-
-
-class Discard(NamedTuple):
-    """The verdict on an invalid attempt. `detail` completes "it ..."; `paths` are the files concerned."""
-
-    reason: DiscardReason
-    detail: str
-    paths: Sequence[bytes] = ()
 
 
 class FileAction(enum.Enum):

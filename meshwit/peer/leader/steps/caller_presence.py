@@ -17,9 +17,7 @@ class CallerPresence(enum.Enum):
 
 def defer_to_caller(fault: TaskFault) -> TaskFault:
     """Let an item wait unless its function has raised an exception of its own, or run out of time."""
-    if fault.pickled or fault.kind in ("environment", "timeout"):
+    if fault.pickled or fault.has_connected or fault.kind in ("environment", "timeout"):
         return fault
-    kind, _, detail = fault.message.partition(": ")
-    reason = detail if kind.endswith("ForeignFileError") else fault.message
-    is_phrase = reason.startswith(("uses ", "starts ", "has ", "needs "))
-    return msgspec.structs.replace(fault, kind=NEEDS_SUBMITTER, message=reason if is_phrase else f"failed: {reason}")
+    reason = fault.discard.detail if fault.discard else f"failed: {fault.message}"
+    return msgspec.structs.replace(fault, kind=NEEDS_SUBMITTER, message=reason)

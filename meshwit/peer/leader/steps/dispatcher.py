@@ -102,6 +102,8 @@ class Dispatcher:
         self.on_close: Callable[[StepRun], None] = lambda _: None
         self.on_lost: Callable[[StepRun, PeerId, float], None] = lambda *_: None
         """Called with the time when a member is lost while it runs items that will start again."""
+        self.on_lost_claims: Callable[[StepRun, list[int], float], None] = lambda *_: None
+        """Called with those of them that had connected."""
         self.paused = False
         self.has_borrowed = False
         self.caller: CallerPresence | None = None
@@ -234,8 +236,7 @@ class Dispatcher:
         """Stop starting tasks, or start them again."""
         self.paused = paused
         for step in list(self.steps.values()):
-            for peer, slots in list(step.workers.items()):
-                self._set_slots(step, peer, slots, now)
+            self.update_slots(step, now)
 
     # --- workers -----------------------------------------------------------------------------------------------
 
@@ -307,10 +308,21 @@ class Dispatcher:
             return False
         step.refused[peer] = step.left_out[self.names.get(peer, peer)] = reason
         step.opened.discard(peer)
+        if claimed := step.scheduler.assignments.list_claimed(peer):
+            name = self.names.get(peer, peer)
+            fault = TaskFault("killed", f"{name} ended it after it had connected, because it {reason}", peer=name)
+            effects = step.fail(claimed, fault, now)
+            self._give_up(step, dict.fromkeys(claimed, fault))
+            self.apply_effects(step, [each for each in effects if not isinstance(each, sched.Drop)], now)
         if step.settings.once and peer not in step.begun_on and peer not in step.done_by:
             self._reclaim(step, peer, step.held_by(peer), now)
         self._leave(step, peer, now)
         return True
+
+    def update_slots(self, step: StepRun, now: float) -> None:
+        """Give the scheduler the slots that a step may use now."""
+        for peer, slots in list(step.workers.items()):
+            self._set_slots(step, peer, slots, now)
 
     def dismiss(self, step: StepRun, peer: PeerId, reason: str, now: float) -> None:
         """Take a step from a lender for good, and cancel its tasks."""
@@ -335,6 +347,8 @@ class Dispatcher:
             return
         before, step.workers[peer] = step.workers[peer], slots
         self._set_slots(step, peer, slots, now)
+        if step.is_confined:
+            self.update_slots(step, now)
         if slots > before and peer in step.opened and (self.paused or not step.scheduler.pending_count):
             self._effects.append(SendToWorker(peer, CancelItems(number, NO_ITEMS)))
 
@@ -349,7 +363,14 @@ class Dispatcher:
             step.leaving.add(peer)
             return 0
         step.leaving.discard(peer)
-        return 0 if self.paused or (step.number, peer) in self._barred else step.slots_of(slots)
+        if self.paused or (step.number, peer) in self._barred or peer in step.retiring:
+            return 0
+        if not step.is_confined:
+            return step.slots_of(slots)
+        if step.has_home:
+            return step.slots_of(slots) if peer == step.judge else 0
+        is_chosen = peer == next((each for each, granted in step.workers.items() if granted), None)
+        return min(1, slots) if is_chosen else 0
 
     def _leaves_too_soon(self, step: StepRun, peer: PeerId, now: float) -> bool:
         if (worker := self.workers.get(peer)) is None or worker.ends_at is None:
@@ -441,6 +462,7 @@ class Dispatcher:
             self._calls[peer] -= 1
         step.opened.discard(peer)
         step.recalled.pop(peer, None)
+        step.retiring.pop(peer, None)
         self._withdraw_intents(step, peer, now)
         self.apply_effects(step, step.scheduler.peer_left(peer, now), now)
         for worker in self.workers.values():  # one beyond the limit may take its place
@@ -448,6 +470,8 @@ class Dispatcher:
             if missing and worker in self.eligible(step, self._activities[step.number]):
                 self._join(step, worker, now)
         self._keep_one(step, now)
+        if step.is_confined:
+            self.update_slots(step, now)
 
     # --- batches held for the leader before --------------------------------------------------------------------
 
@@ -575,6 +599,8 @@ class Dispatcher:
                     pass  # the step counts its outcomes itself
                 case _:
                     assert_never(effect)
+        if repeated := step.scheduler.take_lost_claims():
+            self.on_lost_claims(step, repeated, now)
         for peer, unsent in returned:
             further += step.scheduler.on_taken_back(peer, unsent, now) if unsent else []
         if further:

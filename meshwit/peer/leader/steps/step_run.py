@@ -11,6 +11,8 @@ from typing import Any, Final
 
 import msgspec
 
+from meshwit.attempts.causes import UNCHECKED_FAILURE
+from meshwit.attempts.verdicts import Verdict, judge
 from meshwit.bench.cores import ALL_CORES
 from meshwit.blob import Blob
 from meshwit.lang import compiled_script as ir
@@ -144,6 +146,8 @@ class StepRun:
         self.concluded: set[int] = set()
         """Items whose failing attempt has changed the caller's files, so that only `retries` repeats them."""
         self.judge = PeerId("")
+        self.is_for_caller = False
+        """Its items are the calls of a running Python program."""
         self.lenders: dict[PeerId, LoanTerms] = {}
         """Those that have ever joined the step."""
         self.dismissed: set[PeerId] = set()
@@ -162,6 +166,10 @@ class StepRun:
         """The items that wait for the submitter's device, each with the reason."""
         self.parks_failures = False
         """Only that device can tell whether a failure is the item's own."""
+        self.is_confined = False
+        """Its tasks run only on the `judge`, or else one at a time."""
+        self.retiring: dict[PeerId, str] = {}
+        """The peers that leave the step when their connected tasks have ended, each with the reason."""
         self._retries = Retries(settings)
         self._attribution = FailureAttribution()
         noted = LENGTHS_ITEMS_MAX if works is None and complete and not single else 0
@@ -243,6 +251,19 @@ class StepRun:
         if not self.is_stuck:
             rest = (number for number in range(self.total) if not self.settled(number))
             self.parked = dict.fromkeys(rest, "can run on no device that is online") | self.parked
+
+    @property
+    def has_home(self) -> bool:
+        """True if the caller's device runs items too."""
+        return self.judge in self.workers
+
+    @property
+    def checks_exceptions(self) -> bool:
+        """True if the caller's device repeats a Python call that has raised an exception elsewhere.
+
+        It would hardly be a better judge of a call that has had a GPU of its own, and such calls are long.
+        """
+        return self.has_home and not self.settings.resources.gpu_count
 
     @property
     def has_members(self) -> bool:
@@ -353,7 +374,13 @@ class StepRun:
         withheld: list[int] = []
         for number in filter(faults.__contains__, fresh):
             fault = faults[number]
-            if (fault.kind == "environment" and peer in self.builders) or (fault.kind == RETURNED and fault.worker < 0):
+            if judge(fault.discard or UNCHECKED_FAILURE, has_connected=fault.has_connected) is not Verdict.REPEATS:
+                # Only the retries that the user has asked for repeat it.
+                is_retried = fault.kind != RUN_FAILED and self._retries.again(number, fault)
+                (retried if is_retried else final).append(number)
+            elif (fault.kind == "environment" and peer in self.builders) or (
+                fault.kind == RETURNED and fault.worker < 0
+            ):
                 postponed.append(number)
             elif fault.kind == CONTESTED and self.gate is not None:
                 self.gate.isolate(number)
@@ -399,6 +426,8 @@ class StepRun:
             return False  # the program has run
         if number in self.concluded:
             self.concluded.remove(number)
+            return False
+        if fault.pickled and self.is_for_caller and not self.checks_exceptions:
             return False
         self._attribution.judge = self.judge if self.judge in self.workers else None  # also while it has no free slot
         is_open = not self.settings.once and self._attribution.is_open(number, fault, self.done_by)

@@ -1,0 +1,112 @@
+"""What an attempt reports before its first connection, and which attempts of a job may be connected together."""
+
+import enum
+from collections.abc import Callable, Hashable
+from typing import Annotated, Final
+
+import msgspec
+
+from meshwit.attempts.causes import Discard, DiscardReason
+from meshwit.model.display_text import one_line
+
+PATHS_MAX: Final = 1000
+"""An attempt reports this many paths of each kind. Tasks coordinate through a few files, not through thousands."""
+REMEMBERED_MAX: Final = 100_000
+"""A job forgets the oldest paths beyond these. One that its tasks share is reported again and again."""
+
+type _Paths = Annotated[list[bytes], msgspec.Meta(max_length=PATHS_MAX)]
+
+
+class ClaimKind(enum.IntEnum):
+    """The state of the attempt that makes a claim."""
+
+    PRIVATE = 0
+    """It works in a view or a copy, and is about to connect."""
+    IN_PLACE = 1
+    """It works on the files themselves, and is about to connect."""
+    STARTING = 2
+    """It is about to start in place. It holds no lock yet, so it can wait for other attempts."""
+    CONNECTED = 3
+    """It has connected before, and has more to report."""
+
+
+class ConnectionClaim(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Asks the leader of a job whether an attempt may connect. The answer is None, or the `Discard` that stops it.
+
+    Attributes:
+        shared: the data files that it has locked exclusively, or read and then changed, and the names that it has
+            created exclusively.
+        folders: those that it has made. One that it removes again may have been a lock, and is then `shared`.
+        key: identifies its item, if each attempt at that has another number.
+        port: the connection is to this port of `localhost`, which may mean the caller's device.
+        listener: see `find_listener`, on the attempt's device.
+    """
+
+    kind: ClaimKind = ClaimKind.PRIVATE
+    shared: _Paths = []
+    folders: _Paths = []
+    key: bytes = b""
+    port: Annotated[int, msgspec.Meta(ge=0, lt=2**16)] = 0
+    listener: int = 0
+
+
+type ClaimConnection = Callable[[ConnectionClaim], Discard | None]
+"""Sends a claim for the running attempt, and waits for the answer."""
+
+
+class Admission(enum.Enum):
+    """The answer to a claim that is not refused."""
+
+    GRANTED = enum.auto()
+    WAITS = enum.auto()
+    """Ask again when another attempt has ended."""
+
+
+class SharedFiles:
+    """Keeps the tasks of one job from coordinating through private versions of a file.
+
+    Attributes:
+        cause: why the job must go on in place, or else take turns.
+    """
+
+    def __init__(self) -> None:
+        self.cause: Discard | None = None
+        self._reporters: dict[bytes, Hashable] = {}
+        self._connected: dict[Hashable, set[bytes]] = {}
+
+    def admit(
+        self, attempt: Hashable, item: Hashable, claim: ConnectionClaim, *, has_home: bool
+    ) -> Admission | Discard:
+        """Judge a claim. With `has_home`, the caller's device can run the job."""
+        if claim.kind is ClaimKind.IN_PLACE:
+            return Admission.GRANTED
+        if claim.kind is ClaimKind.STARTING:
+            return Admission.WAITS if self.cause and self._connected.keys() - {attempt} else Admission.GRANTED
+        others = (paths for other, paths in self._connected.items() if other != attempt) if claim.shared else ()
+        in_use = sorted(path for paths in others for path in paths.intersection(claim.shared))
+        reported = [path for path in claim.shared if self._reporters.setdefault(path, item) != item]
+        while len(self._reporters) > REMEMBERED_MAX:
+            del self._reporters[next(iter(self._reporters))]
+        if contested := in_use or reported:
+            self.cause = self.cause or describe_sharing(contested[0])
+        if claim.kind is ClaimKind.PRIVATE and has_home and self.cause:
+            return self.cause
+        if claim.kind is ClaimKind.PRIVATE and in_use:
+            return Admission.WAITS
+        self._connected.setdefault(attempt, set()).update(claim.shared, claim.folders)
+        return describe_sharing(in_use[0]) if in_use else Admission.GRANTED
+
+    def end(self, attempt: Hashable) -> bool:
+        """Note the end of an attempt, and return whether others may have been waiting for it."""
+        return self._connected.pop(attempt, None) is not None
+
+
+def describe_sharing(path: bytes) -> Discard:
+    """Return the reason for stopping an attempt that coordinates with others through a file."""
+    name = one_line(path.decode(errors="backslashreplace"), 300)
+    return Discard(DiscardReason.SHARED, f"locked or updated {name}, as another task did", [path])
+
+
+def describe_service(port: int) -> Discard:
+    """Return the reason for stopping an attempt whose `localhost` must be the caller's."""
+    return Discard(DiscardReason.SERVICE, f"connected to port {port} of the caller's localhost")
