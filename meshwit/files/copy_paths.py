@@ -19,7 +19,6 @@ _urls = lazy_module("urllib.parse")
 TAIL_BYTES_MAX: Final = 4096
 """The part of a path below the root that is examined. More would delay live output that has no line ends."""
 _DRIVE: Final = re.compile(r"[A-Za-z]:")
-_ANCHOR: Final = re.compile(r"\A(?:[A-Za-z]:)?([/\\])(?![/\\])")
 _NOT_IN_NAMES: Final = rb'"<>|*?:\x00-\x1f'
 """The characters that Windows forbids in a name, besides separators."""
 _NAME: Final = rb"[^\\/%s]*[^\\/ %s]" % (_NOT_IN_NAMES, _NOT_IN_NAMES)
@@ -48,7 +47,7 @@ class CopyPaths:
         further = ((name_further_root(root, index), drive) for index, drive in enumerate(further_drives))
         for pair in ((root, real_root), *further):
             plain, real = (path.decode(errors="surrogateescape") for path in pair)
-            for spelled, spelling in (*_list_spellings(plain, real), *_list_spellings(add_detour(plain), real)):
+            for spelled, spelling in _list_spellings(plain, real):
                 self._spellings.setdefault(spelled, spelling)
         longest_first = sorted(self._spellings, key=len, reverse=True)
         self._pattern, self._longest = re.compile(b"|".join(map(re.escape, longest_first))), len(longest_first[0])
@@ -88,11 +87,6 @@ find_copy_paths: Final = lru_cache(16)(CopyPaths)
 def name_further_root(root: bytes, index: int) -> bytes:
     """Return the folder that corresponds to another drive than that of the job's folder."""
     return b"%s-%d" % (root, index + 1)
-
-
-def add_detour(path: str) -> str:
-    """Spell an absolute path so that each of its names has another position. The parent of a root is that root."""
-    return _ANCHOR.sub(r"\g<0>..\1", path)
 
 
 def _list_spellings(root: str, real: str) -> Iterator[tuple[bytes, _Spelling]]:

@@ -14,8 +14,6 @@ from typing import Final, NamedTuple
 
 from meshwit.named_paths.classifier import NamedPath, PathClassifier, PathPlace
 from meshwit.named_paths.shell_syntax import UNKNOWN, ShellScanner, Word, split_calls
-from meshwit.system.known_entries import name_tool
-from meshwit.system.known_tools import SHELLS
 from meshwit.workspace.paths import locate
 
 SCRIPT_BYTES_MAX: Final = 64 * 1024
@@ -45,24 +43,12 @@ def function_variable(name: str) -> str:
     return f"BASH_FUNC_{name}%%"
 
 
-def _runs_script(program: str) -> bool:
-    return program in (".", "source") or SHELLS.matches(name_tool(os.fsencode(program)))
-
-
 @dataclass(eq=False)
 class ShellSource:
-    """Shell code: the command itself, the script at `path`, or the function in `variable`.
-
-    Unless it `is_run` for certain, the command may also treat it as data. `words` are those of the code, and `starter`
-    is the program by which another source runs it.
-    """
+    """Shell code: the command itself, a script or a function. `words` are those of the code."""
 
     code: str
-    path: str = ""
-    variable: str = ""
-    is_run: bool = True
     words: Sequence[Word] = ()
-    starter: Word | None = None
 
 
 class Mention(NamedTuple):
@@ -71,7 +57,6 @@ class Mention(NamedTuple):
     Attributes:
         text: as it is spelled, as far as that is known.
         offset: where the text begins in the word.
-        program: the one to which the word is given.
         pattern: for `glob`, in the form of `named.path`; empty if the shell does not expand the word.
         is_computed: the command computes the rest of the path.
     """
@@ -81,7 +66,6 @@ class Mention(NamedTuple):
     source: ShellSource
     word: Word
     offset: int
-    program: Word
     pattern: str
     is_computed: bool
 
@@ -127,7 +111,7 @@ class CommandNeeds:
         self.variables: dict[str, str] = {}
         self._folder, self._environment = folder, environment
         self._arguments = {str(place): value for place, value in enumerate(values[:9], 1)}
-        self._directories, self._scripts = [""], set[tuple[str, bool]]()
+        self._directories, self._scripts = [""], set[str]()
         first = next((each.text for each in self._read(ShellSource(command)) if each.is_program), "")
         is_function = function_variable(first) in environment or re.search(r"\(\s*\)\s*[{(]", command)
         is_name = re.fullmatch(r"[A-Za-z0-9][\w.+-]*", first, re.ASCII)
@@ -172,20 +156,18 @@ class CommandNeeds:
         self.sources.append(source)
         words = ShellScanner(used | self._arguments | {"PWD": str(self._folder)}).feed(source.code).words()
         self.calls += split_calls(words)
-        program, source.words = Word(), words
+        source.words = words
         for before, word in zip([Word(), *words], words, strict=False):
-            program = word if word.is_program else program
-            is_run = word.is_program or (before.is_program and _runs_script(before.text))
-            self._take(source, word, program, is_run=is_run and source.is_run)
+            self._take(source, word)
             if before.is_program and before.text in ("cd", "pushd") and len(self._directories) < _DIRECTORIES_MAX:
                 self._directories += [named.path for named in self._classify(word.text)]
         return words
 
-    def _take(self, source: ShellSource, word: Word, program: Word, *, is_run: bool) -> None:
+    def _take(self, source: ShellSource, word: Word) -> None:
         name = function_variable(word.text)
         if name in self._environment and name not in self.variables:
             self.variables[name] = self._environment[name]
-            self._read(ShellSource(self._environment[name], variable=name, starter=word))
+            self._read(ShellSource(self._environment[name]))
         if word.is_program and "/" not in word.text:
             self.programs[word.text] = None
             self.prints_folder |= word.text in _PRINT_ABSOLUTE_PATHS
@@ -203,11 +185,11 @@ class CommandNeeds:
                 if not named.is_plain:
                     named = named._replace(path=named.path.removesuffix(COMPUTED)) if is_computed else named
                     own = others.pop(0) if others and text == word.text else ""
-                    self.mentions.append(Mention(named, known, source, word, offset, program, own, is_computed))
+                    self.mentions.append(Mention(named, known, source, word, offset, own, is_computed))
                 elif not is_computed:
                     self._add(named.path, word, is_whole=text == word.text)
                 if word.after != ">>" and not is_computed and (word.is_program or named.path.endswith(".sh")):
-                    self._read_script(named.path, program, is_run=is_run and text == word.text)
+                    self._read_script(named.path)
 
     def _list_readings(self, word: Word) -> list[tuple[int, str]]:
         """The parts of a word that may be a path, each with its offset: all of it, an option's value, and fragments."""
@@ -239,14 +221,13 @@ class CommandNeeds:
         elif is_whole:
             self.rewritten[path] = None
 
-    def _read_script(self, path: str, program: Word, *, is_run: bool) -> None:
-        if (path, is_run) in self._scripts:
+    def _read_script(self, path: str) -> None:
+        if path in self._scripts:
             return
-        self._scripts.add((path, is_run))
+        self._scripts.add(path)
         with contextlib.suppress(OSError, ValueError):
             file = locate(self._folder, path)
             if file.is_file() and file.stat().st_size <= SCRIPT_BYTES_MAX:
                 code = file.read_bytes()
                 if path.endswith(".sh") or _SHELL_SCRIPT.match(code):
-                    text, starter = code.decode(errors="surrogateescape"), program if is_run else None
-                    self._read(ShellSource(text, path, is_run=is_run, starter=starter))
+                    self._read(ShellSource(code.decode(errors="surrogateescape")))

@@ -1,18 +1,14 @@
 """Finds the pipes in shell code. Elsewhere `|` is text, or means "or"."""
 
 import itertools
-import os
 import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from typing import Final
 
-from meshwit.named_paths.shell_syntax import ShellScanner, Word, group_calls
-from meshwit.system.known_entries import name_tool
-from meshwit.system.known_tools import SHELLS
+from meshwit.named_paths.shell_syntax import ShellScanner, Word
 
 _PIPE: Final = re.compile(r"(?<![|>])\|&?(?!\|)")
-_PIPE_IN_SUBSTITUTION: Final = re.compile(r"(?:\$\(|`)[^\n|]*\|")
 
 
 @lru_cache(64)
@@ -25,24 +21,6 @@ def find_pipes(code: str) -> Sequence[int]:
     alternatives = list(_list_alternatives(code, scanner.words()))
     bars = (at for at in scanner.bars if not any(at in span for span in alternatives))
     return [pipe.end() for at in bars if (pipe := _PIPE.match(code, at))]
-
-
-def has_hidden_pipes(code: str, words: Sequence[Word]) -> bool:
-    """Whether `find_pipes` may miss a pipe, or take text for one.
-
-    That is so in the code for a further shell, as in `xargs sh -c 'a | b'`, and where quoting follows other rules.
-    """
-    if "|" not in code:
-        return False
-    nested = (word for call in group_calls(words) for word in itertools.dropwhile(_is_no_shell, call))
-    blanked = _blank_documents(code)
-    documents = "".join(old for old, new in zip(code, blanked, strict=True) if old != new or old == "\n")
-    is_unclear = _PIPE_IN_SUBSTITUTION.search(documents) or any('\\"' in part for part in blanked.split("`")[1::2])
-    return bool(is_unclear or ShellScanner().feed(blanked).has_quoted_case or any(find_pipes(w.text) for w in nested))
-
-
-def _is_no_shell(word: Word) -> bool:
-    return word.text != "eval" and not SHELLS.matches(name_tool(os.fsencode(word.text)))
 
 
 def _blank_documents(code: str) -> str:

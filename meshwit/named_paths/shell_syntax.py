@@ -95,12 +95,12 @@ class ShellScanner:
 
     Attributes:
         has_operators: the command is more than a list of literal words.
-        has_quoted_case: it has `"$(case …)"`, after which the scanner may be wrong about the quotes.
+        has_nesting: it has parentheses, backticks, or an expansion other than that of a plain variable.
         bars: the position of each `|` that is an operator, or part of one.
     """
 
     def __init__(self, variables: Mapping[str, str] | None = None) -> None:
-        self.has_operators = False
+        self.has_operators = self.has_nesting = False
         self.bars: list[int] = []
         self._variables = variables or {}
         self._words: list[Word] = []
@@ -108,7 +108,7 @@ class ShellScanner:
         self._open: list[str] = []
         self._redirection = self._last = ""
         self._expects_program, self._position = True, 0
-        self._has_here_document = self.has_quoted_case = self._may_evaluate = False
+        self._has_here_document = self._has_quoted_case = self._may_evaluate = False
 
     def feed(self, text: str) -> ShellScanner:
         """Read more of the command."""
@@ -131,7 +131,7 @@ class ShellScanner:
         place = next((_EVALUATING[each] for each in self._open if each in _EVALUATING), "")
         if self._has_here_document:
             place = "a command with a here-document"
-        elif self.has_quoted_case:  # the `)` of its patterns hides where the substitution ends
+        elif self._has_quoted_case:  # the `)` of its patterns hides where the substitution ends
             place = 'a command with `"$(case …)"`'
         elif self._redirection == ">&":  # bash expands it twice
             place = "the target of `>&`; use `&>`"
@@ -181,6 +181,7 @@ class ShellScanner:
     def _begin(self, opener: str) -> None:
         self._open += [opener] * (2 if opener.endswith("((") else 1)
         self.has_operators |= opener not in "'\""
+        self.has_nesting |= opener[-1] not in "'\"#"
         if opener[-1] in "'\"":
             self._add("")
         elif opener[0] in "$`":
@@ -219,7 +220,7 @@ class ShellScanner:
             return
         if self._expects_program and not word.after and not _BEFORE_PROGRAM.fullmatch(word.text):
             word.is_program, self._expects_program = True, False
-            self.has_quoted_case |= word.text == "case" and '"' in self._open
+            self._has_quoted_case |= word.text == "case" and '"' in self._open
             self._may_evaluate |= word.text in ("[[", "let")
         self._words.append(word)
         self._word, self._redirection = None, ""

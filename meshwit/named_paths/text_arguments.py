@@ -7,16 +7,18 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from meshwit.named_paths.command_needs import Mention, ShellSource
-from meshwit.named_paths.shell_syntax import Word, group_calls
+from meshwit.named_paths.shell_pipes import find_pipes
+from meshwit.named_paths.shell_syntax import UNKNOWN, ShellScanner, Word, group_calls
 from meshwit.system.known_entries import name_tool
 from meshwit.system.known_tools import (
     LAUNCHERS,
-    PATH_KEEPERS,
+    NON_READERS,
     PATH_OPENERS,
     PATTERN_OPTIONS,
     PATTERN_TOOLS,
     PYTHONS,
     SHELLS,
+    TEXT_EMBEDDERS,
 )
 
 _LAUNCHER_OPTION: Final = re.compile(r"-[\w-]*(=.*)?|[\d.]+[smhd]?|\w+=.*")
@@ -25,11 +27,8 @@ _LAUNCHER_OPTION: Final = re.compile(r"-[\w-]*(=.*)?|[\d.]+[smhd]?|\w+=.*")
 def select_text(words: Sequence[Word]) -> list[Word]:
     """Return those words of a command in which a path would be mere text."""
     found = [word for word in words if word.after in ("<<", "<<<")]
-    for program, *arguments in group_calls(words):
-        tool = _name(program)
-        if PATH_KEEPERS.matches(tool):
-            found += arguments
-        elif PATTERN_TOOLS.matches(tool):
+    for program, *arguments in _list_calls(words):
+        if PATTERN_TOOLS.matches(_name(program)):
             found += _select_patterns(arguments)
     return found
 
@@ -40,24 +39,37 @@ def select_opaque(words: Sequence[Word]) -> list[Word]:
     return [word for call in opaque for word in call[len(_select_code(call)) :]]
 
 
-def find_opaque_program(sources: Sequence[ShellSource], mentions: Sequence[Mention]) -> str:
-    """Return a program that may both open an absolute path and take it as text; empty if there is none.
+def explain_text_use(sources: Sequence[ShellSource], absolute: Sequence[Mention]) -> str:
+    """Return how a command may compute with its absolute paths, which completes "it ..."; empty if it cannot.
 
-    Any program of a command counts, since the path may reach it through a variable or a file. So does a known tool that
-    gets one path twice, as in `convert /a.png -annotate +0+9 /a.png b.png`.
+    A known tool only opens or prints a path. So the command must consist of such tools, and none of them may get what
+    another has printed: through a pipe, through the shell, or through a file.
     """
-    calls = [call for source in sources for call in _list_calls(source.words)]
-    code = {word for call in calls for word in _select_code(call)}
-    arguments = [each for each in mentions if not (each.named.root is None or each.word.after or each.word in code)]
-    if not arguments:
-        return ""
-    starters = {source.starter for source in sources}
+    command, *others = sources
+    words, calls = command.words, list(_list_calls(command.words))
     for program, *_ in calls:
-        if program not in starters and not PATH_OPENERS.matches(_name(program)):
-            return program.text
-    first_words: dict[tuple[Word, str], Word] = {}
-    repeated = (each for each in arguments if first_words.setdefault((each.program, each.text), each.word) != each.word)
-    return next((each.program.text for each in repeated), "")
+        is_in_folder = "/" in program.text and not os.path.isabs(program.text)
+        if is_in_folder or not PATH_OPENERS.matches(_name(program)):
+            return f"runs {program.text.replace(UNKNOWN, '…')}, which may take that as text"
+    if others:
+        return "uses a shell script or function"
+    has_unknown = any(UNKNOWN in word.text or word.after == "<<" for word in words)
+    if has_unknown or find_pipes(command.code) or ShellScanner().feed(command.code).has_nesting:
+        return "has a pipe, a substitution or the like"
+    readers = [call[0] for call in calls if not NON_READERS.matches(_name(call[0]))]
+    if readers[1:] or (readers and any(">" in word.after for word in words[: words.index(readers[0])])):
+        return f"runs {readers[-1].text} after another tool, whose output may have that path"
+    operands = {word for call in calls for word in call[1:]} | {word for word in words if word.after}
+    operands -= set(select_text(words))
+    embedded = {(each.text, each.word) for each in select_embeddable(words, absolute)}
+    is_repeated = len(embedded) > len(dict(embedded))  # as in `convert /a.png -annotate +0+9 /a.png b.png`
+    return "may take a path as text" if is_repeated or any(each.word not in operands for each in absolute) else ""
+
+
+def select_embeddable(words: Sequence[Word], mentions: Sequence[Mention]) -> list[Mention]:
+    """Return the paths that a known tool may draw or store instead of opening them. Only its run shows which."""
+    arguments = {word for call in _list_calls(words) if TEXT_EMBEDDERS.matches(_name(call[0])) for word in call[1:]}
+    return [mention for mention in mentions if mention.word in arguments]
 
 
 def _list_calls(words: Sequence[Word]) -> Iterator[list[Word]]:

@@ -4,7 +4,6 @@ An exception means that the program never started, so another device may try. On
 part of the reply, and only the caller decides whether the run is repeated.
 """
 
-import contextlib
 import os
 import time
 from collections.abc import Sequence
@@ -29,13 +28,6 @@ from meshwit.programs.messages import (
     unpack,
 )
 from meshwit.programs.missing_programs import ProgramStubs
-from meshwit.programs.respelling.comparison import (
-    SpellingVerdicts,
-    find_difference,
-    have_same_inputs,
-    is_worth_comparing,
-)
-from meshwit.programs.respelling.marks import PIPED_ROOT
 from meshwit.programs.run_host import RunHost, check_device
 from meshwit.programs.run_variables import adapt_variables, check_variables, rebase_variables
 from meshwit.programs.running_program import RunningProgram, read_errors
@@ -46,12 +38,10 @@ from meshwit.workspace.copies.folder_copy import KeptWorkspace, Workspace
 from meshwit.workspace.copies.layers import NotPortableError
 from meshwit.workspace.copies.outdated_requests import OutdatedRequests
 from meshwit.workspace.copies.parent_folders import Lineage
-from meshwit.workspace.copies.path_traces import holds_compressed
 from meshwit.workspace.credentials import find_missing_path
-from meshwit.workspace.entries import Completeness, ContentPacker, CopyFindings, Entries, EntryKind, open_content
+from meshwit.workspace.entries import Completeness, ContentPacker, CopyFindings, open_content
 from meshwit.workspace.file_view.availability import TURNED_OFF, NoViewError, is_wanted
 from meshwit.workspace.interrupted_runs import collect_leftovers, marked_attempt
-from meshwit.workspace.paths import display_path
 
 _sharing = lazy_module("meshwit.programs.run_cache.sharing")
 _view_runs = lazy_module("meshwit.programs.view_runs")  # it exists only on Linux
@@ -60,7 +50,6 @@ _workspace: Final = KeptWorkspace()
 _home_copy: Final = HomeCopy()
 _fence: Final = WriteFence()
 _outdated: Final = OutdatedRequests()
-_verdicts: Final = SpellingVerdicts()
 _stubs_of: Final = lru_cache(1)(ProgramStubs)
 
 
@@ -87,20 +76,16 @@ def execute(packed: Any, host: RunHost, *, log: bool = True) -> tuple[RunReply, 
 
 
 class _Execution:
-    """One attempt. If it `is_second`, it serves only for a `respelling.comparison` with the first."""
+    """One attempt."""
 
-    def __init__(
-        self, request: RunRequest, host: RunHost, blobs: Sequence[Blob] = (), *, log: bool, is_second: bool = False
-    ) -> None:
-        self._request, self._host, self._blobs, self._logs, self._is_second = request, host, blobs, log, is_second
+    def __init__(self, request: RunRequest, host: RunHost, blobs: Sequence[Blob] = (), *, log: bool) -> None:
+        self._request, self._host, self._blobs, self._logs = request, host, blobs, log
         self._environment, _, missing_locales = adapt_variables(request, host)
         self._environment.pop(HOME_VARIABLE, None)
         proof, _, folder = (host.variables.get(HOME_VARIABLE, "") if host.is_home else "").partition(":")
         folder = os.fsdecode(request.folder or bytes.fromhex(folder))
         self._home = Path(folder) if folder else None
-        self._program = RunningProgram(
-            request, host, self._environment, proof, missing_locales, logs=log, is_hidden=is_second
-        )
+        self._program = RunningProgram(request, host, self._environment, proof, missing_locales, logs=log)
         self._denied = b""
         self._real_root = os.fsencode(self._home.drive) if self._home else request.real_root
 
@@ -125,42 +110,17 @@ class _Execution:
         if missing := find_missing_path(request.local_paths, os.environ):
             raise FileNotFoundError(f"{os.fsdecode(missing)} does not exist")
         check_device(request, self._host, self._environment.get("PATH"))
-        if request.compares_spellings and (difference := _verdicts.recall(request)):
-            return RunReply(device=self._host.name, findings=CopyFindings(misspelled=difference))
         if not (request.in_place or why_in_place):
             with _workspace.use(self._host.scratch, self._host.store) as workspace:
                 began = time.thread_time()
                 if not (why_in_place := self._lay_out(workspace)):
-                    reply = self._confirm_spelling(self._run_in_copy(workspace))
+                    reply = self._run_in_copy(workspace)
                     return msgspec.structs.replace(reply, handling_s=time.thread_time() - began)
                 _workspace.discard()
         assert self._home is not None
         with _workspace.use(self._host.scratch, self._host.store) as workspace:
             reply = run_in_place(self._program, self._home, workspace.private, why_in_place)
             return self._finish(reply, workspace, in_copy=False)
-
-    def _confirm_spelling(self, reply: RunReply) -> RunReply:
-        """Mark a reply as misspelled if another spelling of its absolute paths would change it."""
-        request, findings = self._request, reply.findings
-        if not request.compares_spellings or _verdicts.recall(request) == "":
-            return reply
-        is_valid = not check_findings(Attempt(reply.changes, {}, findings, reply.missed))
-        if is_valid and is_worth_comparing(reply) and (difference := self._compare_with_second(reply)) is not None:
-            _verdicts.add(request, difference)
-            return msgspec.structs.replace(reply, findings=msgspec.structs.replace(findings, misspelled=difference))
-        return msgspec.structs.replace(reply, findings=msgspec.structs.replace(findings, proven_usage=""))
-
-    def _compare_with_second(self, reply: RunReply) -> str | None:
-        """Make the run again, and return `find_difference`; None if the two cannot be compared."""
-        execution = _Execution(self._request, self._host, log=False, is_second=True)
-        try:
-            with contextlib.closing(Workspace(self._host.scratch, self._host.store)) as workspace:
-                if execution._lay_out(workspace):
-                    return None
-                second = execution._run_in_copy(workspace)
-            return find_difference(reply, second, self._host.store) if have_same_inputs(reply, second) else None
-        except (OSError, ValueError) as reason:  # it must not escape, since the first run has started
-            return f"could not be checked in a second copy ({getattr(reason, 'strerror', None) or reason})"
 
     def _lay_out(self, workspace: Workspace) -> str:
         """Fill the copy of the folder. Returns why the caller's device must work in place instead, if it must."""
@@ -197,7 +157,8 @@ class _Execution:
             return RunReply(device=self._host.name, missed=missed, findings=CopyFindings(needs=needs))
         check_variables(request, self._host, self._environment, workspace.folder)
         self._environment |= rebase_variables(request, self._host, self._environment, workspace.folder)
-        self._respell(workspace)
+        if request.marked:
+            self._program.request = msgspec.structs.replace(request, command=request.marked.respell(workspace.locate))
         if request.caller_programs and not self._host.is_home:
             with open_content(request.caller_programs, self._host.store) as names:
                 self._environment["PATH"] = stubs.extend(self._environment.get("PATH", os.defpath), names.read())
@@ -217,19 +178,6 @@ class _Execution:
             return _Execution(request, self._host, log=self._logs)._perform_without_view()
         self._denied = find_denied_path(errors)
         return self._finish(reply, workspace, in_copy=True)
-
-    def _respell(self, workspace: Workspace) -> None:
-        """Let the absolute paths of the command, and of its scripts and functions, lead into the copy."""
-        if self._request.marked:
-            (workspace.private / PIPED_ROOT).unlink(missing_ok=True)
-        for code in self._request.marked:
-            respelled = code.respell(workspace.locate, workspace.private, has_detour=self._is_second)
-            if code.path:
-                workspace.substitute(code.path, respelled)
-            elif code.variable:
-                self._environment[os.fsdecode(code.variable)] = os.fsdecode(respelled)
-            else:
-                self._program.request = msgspec.structs.replace(self._request, command=respelled)
 
     def _list_roots(self, workspace: Workspace) -> tuple[bytes, ...] | None:
         """See `CopyPaths`."""
@@ -261,7 +209,7 @@ class _Execution:
             set(request.rewritten),
             real_root=real_root,
             checked=request.checked,
-            typed=None if request.is_final else request.typed,
+            finds_aliases=not request.is_final,
         )
         findings = msgspec.structs.replace(
             findings,
@@ -270,29 +218,15 @@ class _Execution:
             is_approximate=findings.is_approximate or bool(self._home and _home_copy.differs_in_case),
         )
         if request.marked:
-            where = self._find_copy_path(reply, changes, findings, workspace.private)
+            # Options such as those of `cp --parents` and `grep -Z` put a path where it cannot be replaced.
+            is_in_name = any(os.fsencode(workspace.private.name) in path for path in changes)
+            is_left = is_in_name or findings.with_copy_path or self._program.shows_copy_path
             findings = msgspec.structs.replace(
                 findings,
-                misspelled=f"wrote the path of its copy into {where}" if where else findings.misspelled,
+                misspelled="wrote the path of its copy into a name or binary data" if is_left else findings.misspelled,
                 is_approximate=True,  # a program may fail on the other spelling
                 unused=None if reply.failure else findings.unused,
-                proven_usage=request.usage if findings.unused is None else "",
             )
         if not request.job and (discard := check_findings(Attempt(changes, {}, findings, missed))):
             raise ValueError(f"it {discard.detail}")
         return msgspec.structs.replace(reply, changes=changes, missed=missed, findings=findings)
-
-    def _find_copy_path(self, reply: RunReply, changes: Entries, findings: CopyFindings, private: Path) -> str:
-        """Return where a run has put the path of its copy, other than in text; empty if it has not."""
-        name = os.fsencode(private.name)
-        if (private / PIPED_ROOT).exists():
-            return "a pipe"
-        if shown := [path for path in changes if name in path] + findings.with_copy_path:
-            return display_path(shown[0])
-        files = {display_path(path): each.content for path, each in changes.items() if each.kind is not EntryKind.LINK}
-        for where, content in (files | {"its output": reply.stdout}).items():
-            if content:
-                with open_content(content, self._host.store) as file:
-                    if holds_compressed(file, name):
-                        return where
-        return "its output" if self._program.shows_copy_path else ""

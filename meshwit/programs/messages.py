@@ -11,7 +11,7 @@ import msgspec
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.files.program_control import ControlKey
-from meshwit.programs.respelling.marks import MarkedCode
+from meshwit.programs.respelling import MarkedCommand
 from meshwit.workspace.entries import Content, CopyFindings, Entries, StoredContent
 from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.input_trace import InputTrace
@@ -89,10 +89,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         system: the caller's value of `os`.
         like_systems: only these may run it, since its tools differ on others; empty for all.
         may_wait: its view may show it statuses that were fetched for its batch, and hold its reply for the others.
-        marked: its code that a copy must respell.
-        typed: see `RunPaths`.
-        checked, usage: see `RunPaths`. They are empty if the run need not show that it uses those paths.
-        compares_spellings: its program may take an absolute path as text; see `respelling.comparison`.
+        marked, checked: see `RunPaths`.
         supervisor_port: where the caller's device asks for the turn of a run in place; see `in_place`.
         supervisor_secret: for that, if the job has no `HOME_VARIABLE`. Only requests for the caller's device have it.
         is_only_run: its supervisor serves no other run, so in place it would keep other commands waiting.
@@ -142,11 +139,8 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     system: str = ""
     like_systems: tuple[str, ...] = ()
     may_wait: bool = False
-    marked: list[MarkedCode] = []
-    typed: list[bytes] = []
+    marked: MarkedCommand | None = None
     checked: list[bytes] = []
-    usage: str = ""
-    compares_spellings: bool = False
     supervisor_port: int = 0
     supervisor_secret: str = ""
     is_only_run: bool = False

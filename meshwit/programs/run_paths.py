@@ -8,21 +8,14 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
-
-import msgspec
 
 from meshwit.named_paths.classifier import PathClassifier, PathPlace
 from meshwit.named_paths.command_needs import COMPUTED, CommandNeeds, Mention
-from meshwit.named_paths.shell_syntax import UNKNOWN
-from meshwit.named_paths.text_arguments import find_opaque_program, select_text
-from meshwit.programs.respelling.marks import MarkedCode, mark_code
+from meshwit.named_paths.text_arguments import select_embeddable
+from meshwit.programs.respelling import AbsolutePathError, MarkedCommand, mark_command
 from meshwit.workspace.copies.layers import NotPortableError
 from meshwit.workspace.copies.outside_listing import OutsideListing
 from meshwit.workspace.paths import locate
-
-_CUTS_START: Final = re.compile(r"\$\{(#\w+\}|\w+(:\d|[#/][^}]*(/\w|\$)))")
-"""`${file#/data/}`, `${file#$DATA}`, `${file:6}` and `${#file}`, but not `${file##*/}`."""
 
 
 @dataclass
@@ -30,11 +23,8 @@ class RunPaths:
     """What a copy is made from. The first five fields are as in `CommandNeeds`, but may have outside paths.
 
     Attributes:
-        marked: the code that has absolute paths.
-        checked: how those paths begin, as far as the command spells them out.
-        typed: those paths with their links, or the folders of those that the command completes.
-        usage: equal for commands that give such paths to the same programs, as the runs of one job usually do.
-        opaque_program: see `find_opaque_program`.
+        marked: the command, if it has absolute paths.
+        checked: how those of them begin that the run must use; see `select_embeddable`.
         is_plain: all paths are relative, and stay in the folder.
     """
 
@@ -43,11 +33,8 @@ class RunPaths:
     append_only: list[str]
     rewritten: list[str]
     operands: set[str]
-    marked: list[MarkedCode] = field(default_factory=list)
+    marked: MarkedCommand | None = None
     checked: list[str] = field(default_factory=list)
-    typed: list[str] = field(default_factory=list)
-    usage: str = ""
-    opaque_program: str = ""
     is_plain: bool = True
 
     @classmethod
@@ -80,24 +67,17 @@ class PathGatherer:
         """
         found, mentions = RunPaths.of_plain(needs), list(self._choose_readings(needs.mentions))
         self._add_links_out(found)
+        checked = {id(mention) for mention in select_embeddable(needs.sources[0].words, mentions)}
         for mention in mentions:
-            if mention.named.root is not None and not may_respell:
-                raise NotPortableError(f"uses {mention.text}, an absolute path")
-            self._add_mention(mention, found)
+            self._add_mention(mention, found, is_checked=id(mention) in checked)
         for text in included:
             self._add_included(text, found)
-        if (found.checked or needs.prints_folder) and any(map(_CUTS_START.search, needs.codes)):
-            raise NotPortableError("may cut off the start of an absolute path")
-        if needs.prints_folder:  # the path of the copy serves as well, unless the command takes it as text
-            is_text = any(UNKNOWN in word.text for source in needs.sources for word in select_text(source.words))
-            if is_text or not may_respell:
-                raise NotPortableError("calls pwd or realpath, and may use that path as text")
-            found.is_plain = False
-        found.opaque_program = find_opaque_program(needs.sources, mentions)
-        marked = mark_code(needs.sources, mentions, self._classifier, prints_folder=needs.prints_folder)
-        for source, code in marked.items():
-            path = self._listing.follow(source.path).path if source.path else ""
-            found.marked.append(msgspec.structs.replace(code, path=os.fsencode(path)))
+        if needs.prints_folder:
+            raise AbsolutePathError("calls pwd or realpath, and may use that path as text")
+        if absolute := [mention for mention in mentions if mention.named.root is not None]:
+            if not may_respell:
+                raise AbsolutePathError(f"uses {absolute[0].text}, an absolute path")
+            found.marked = mark_command(needs, absolute, self._classifier)
         return found
 
     def _choose_readings(self, mentions: Sequence[Mention]) -> Iterator[Mention]:
@@ -116,7 +96,7 @@ class PathGatherer:
             return 0, -len(mention.text)
         return (1, -len(mention.text)) if os.path.isdir(file.parent) else (2, len(mention.text))
 
-    def _add_mention(self, mention: Mention, found: RunPaths) -> None:
+    def _add_mention(self, mention: Mention, found: RunPaths, *, is_checked: bool) -> None:
         named, found.is_plain = mention.named, False
         if named.place is PathPlace.KERNEL:
             raise NotPortableError(f"uses {mention.text}, which belongs to this device")
@@ -128,13 +108,9 @@ class PathGatherer:
         found.add(self._name(path, real), mention.word.after)
         if mention.pattern:
             self._add_pattern(mention.pattern, found)
-        if named.root is not None:
+        if is_checked and named.root is not None:
             start = real.removesuffix(COMPUTED) if mention.is_computed else real
-            found.usage += f"{mention.source.path} {mention.program.text} {mention.word.after};"
             found.checked.append(re.split(r"[*?\[{%]", start)[0] if mention.pattern else start)
-            known = re.split(r"[*?\[{%]", named.path)[0] if mention.pattern else named.path
-            typed = posixpath.dirname(known) if mention.pattern or mention.is_computed else known
-            found.typed.append(posixpath.normpath(posixpath.join(self._classifier.folder_path, typed)))
 
     def _add_pattern(self, pattern: str, found: RunPaths) -> None:
         if not pattern.startswith("/"):

@@ -24,6 +24,7 @@ from meshwit.programs.missing_programs import list_programs, select_installed
 from meshwit.programs.portability.differing_tools import ANY_SYSTEM, CallerTools, LikeSystems
 from meshwit.programs.portability.git_tools import find_program
 from meshwit.programs.portability.program_words import replace_programs
+from meshwit.programs.respelling import AbsolutePathError
 from meshwit.programs.run_paths import PathGatherer, RunPaths
 from meshwit.programs.run_variables import SentVariables
 from meshwit.programs.snaps import select_snaps
@@ -98,7 +99,7 @@ class PreparedRun(NamedTuple):
         title: names it in `meshwit explain`.
         completeness: that of its request.
         like: the systems that may run it.
-        has_opaque_program: see `RunPaths`.
+        needs_relative_paths: with those, it would not have to work in place.
     """
 
     packed: Packed
@@ -123,7 +124,7 @@ class PreparedRun(NamedTuple):
     sources: Sequence[str] = ()
     completeness: int = Completeness.USUAL
     like: LikeSystems = ANY_SYSTEM
-    has_opaque_program: bool = False
+    needs_relative_paths: bool = False
 
     @property
     def is_private(self) -> bool:
@@ -245,13 +246,11 @@ class CallerFolder:
         course: RunCourse = FIRST_COURSE,
         audience: Audience | None = None,
         may_be_copied: bool = True,
-        has_home: bool = True,
     ) -> PreparedRun:
         """Read what a command needs. Raises ValueError or OSError.
 
         Args:
             may_be_copied: it may go to another device that has no view.
-            has_home: this device can run it too.
         """
         may_narrow, audience = audience is None, self.audience if audience is None else audience
         needs = self._find_needs(command, values, options)
@@ -265,6 +264,7 @@ class CallerFolder:
         why, number = course.cause if is_alone else "", self._number
         with self._lock:  # other people's devices never get more than usual
             completeness = self._completeness if audience is Audience.OWNER else Completeness.CONTENTS
+        needs_relative_paths = False
         try:
             if not (options.in_place or is_alone):
                 # A view needs no list. If it fails, a run whose paths are not plain must work in place.
@@ -274,17 +274,13 @@ class CallerFolder:
                     course,
                     is_plain_only=is_for_views or (audience is Audience.OTHERS and not may_narrow),
                 )
-                if paths.opaque_program and has_home and self.is_only_run:  # a comparison would double the job
-                    raise NotPortableError(
-                        f"has an absolute path, which {one_line(paths.opaque_program, 100)} may take as text"
-                    )
                 audience = audience if paths.is_plain else max(audience, Audience.OWNER)
                 if audience < Audience.HOME and not is_for_views:
                     may_leave = course.place is RunPlace.ANYWHERE or self.may_send(sorted(course.extra))
                     sent = [*extra * may_leave, *["."] * self._sends_all] if audience is Audience.OWNER else []
                     view, fields = self._read_for_others(needs, paths, [*paths.patterns, *sent], audience)
         except NotPortableError as reason:
-            why = str(reason)
+            why, needs_relative_paths = str(reason), isinstance(reason, AbsolutePathError)
         except OSError as reason:
             why, is_alone = f"has files that cannot be copied ({reason})", True
         in_place = options.in_place or bool(why)
@@ -293,8 +289,6 @@ class CallerFolder:
         variables = {**(_SET_BY_SHELL if traces_inputs else {}), **self._variables.select(needs, options.variables)}
         live = resolve_live_paths(options.live, self.folder)
         like = ANY_SYSTEM if is_pinned else self.system.find_like(needs.calls)
-        usage = display_path(os.fsencode(paths.usage))
-        is_checked = usage not in course.proven_usages
         request = RunRequest(
             command=os.fsencode(replace_programs(command, self.interpreters)),
             layers=[part for layer in view.layers for part in layer.parts],
@@ -313,11 +307,8 @@ class CallerFolder:
             snapshot=number,
             named=list(map(os.fsencode, paths.paths)),
             patterns=list(map(os.fsencode, (*paths.patterns, *extra))),
-            marked=[] if in_place else paths.marked,
-            typed=[] if in_place else list(map(os.fsencode, paths.typed)),
-            checked=list(map(os.fsencode, paths.checked)) if is_checked else [],
-            usage=usage if is_checked else "",
-            compares_spellings=bool(paths.opaque_program) and is_checked and has_home and not in_place,
+            marked=None if in_place else paths.marked,
+            checked=list(map(os.fsencode, paths.checked)),
             is_partial=view.is_partial,
             is_fenced=self.is_unrestricted and options.allows_repeats and not options.local_paths,
             is_final=not options.allows_repeats,
@@ -359,7 +350,7 @@ class CallerFolder:
             sources=needs.codes if options.cache else (),
             completeness=completeness,
             like=like,
-            has_opaque_program=bool(paths.opaque_program),
+            needs_relative_paths=needs_relative_paths,
         )
 
     @cached_property

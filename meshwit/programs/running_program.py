@@ -40,7 +40,6 @@ class RunningProgram:
     Attributes:
         proof, missing_locales: see `RunReply`.
         logs: the end of its output goes into the job's log.
-        is_hidden: nobody can watch its output while it runs.
         shell: runs its command; by default, that of this device.
         shows_copy_path: its output has the path of its copy in a form that could not be replaced.
     """
@@ -52,7 +51,6 @@ class RunningProgram:
     missing_locales: list[str]
     logs: bool
     shell: str = ""
-    is_hidden: bool = False
     packer: ContentPacker = field(init=False)
     shows_copy_path: bool = field(init=False, default=False)
     _attached: AttachedStreams | None = field(init=False, default=None)
@@ -90,8 +88,7 @@ class RunningProgram:
                 attached = AttachedStreams(request.attachment, private, streams, pipe=pipe, in_copy=in_copy)
                 stack.callback(attached.close)
                 self._attached = attached
-            if not self.is_hidden:
-                stack.enter_context(announce_output(private, roots))
+            stack.enter_context(announce_output(private, roots))
             stack.callback(os.umask, os.umask(request.umask & 0o077))
             started, began = time.time(), time.monotonic()
             ended = run_process(

@@ -210,22 +210,25 @@ OWNER_CHANGERS: Final = KnownTools(
     "Tools that run in place, since a view has only one user and group.",
     "chgrp, chown, setfacl",
 )
-PATH_KEEPERS: Final = KnownTools(
-    "Tools that store a path, or hand it to another machine. Without a view, an absolute one keeps a run at home.",
-    "tar, bsdtar, cpio, zip, 7z, 7z?, ln, ssh, scp, sftp, rsync, rclone, adb, docker, podman, kubectl, sbatch, qsub",
-)
 PATH_OPENERS: Final = KnownTools(
-    "Tools that only open or print a path. Without a view, a run that gives an absolute one to another is checked.",
-    """case, cd, done, echo, esac, exit, export, false, fi, for, local, printf, set, shift, test, true, }, [[, basename,
-    cat, chmod, cmp, comm, cp, date, dd, dirname, grep, egrep, fgrep, head, join, ls, mkdir, mktemp, mv, paste, rm,
-    rmdir, seq, sleep, sort, split, tail, tee, touch, uniq, wc, b2sum, cksum, md5sum, sha[1-5]*sum, bunzip2, bzip2,
-    gunzip, gzip, pigz, unxz, unzip, xz, zcat, zstd, ffmpeg, ffprobe, HandBrakeCLI, flac, lame, oggenc, opusenc, sox,
-    composite, convert, identify, magick, mogrify, avifenc, cwebp, jpegoptim, optipng, pngquant, gs, pandoc, pdftoppm,
+    "Tools that only open or print a path. Without a view, only they can take absolute paths to other devices.",
+    """cd, echo, exit, false, sleep, true, cat, chmod, cmp, comm, cp, dd, grep, egrep, fgrep, head, join, ls, mkdir,
+    mktemp, mv, paste, rm, rmdir, sort, split, tail, tee, touch, uniq, wc, b2sum, cksum, md5sum, sha[1-5]*sum, bunzip2,
+    bzip2, gunzip, gzip, pigz, unxz, unzip, xz, zcat, zstd, ffmpeg, ffprobe, HandBrakeCLI, flac, lame, oggenc, opusenc,
+    sox, composite, convert, identify, magick, mogrify, avifenc, cwebp, jpegoptim, optipng, pngquant, gs, pdftoppm,
     pdftotext, tesseract""",
 )
+NON_READERS: Final = KnownTools(
+    "Those of them that read no file, and so may accompany another one.",
+    "cd, echo, exit, false, mkdir, sleep, true",
+)
+TEXT_EMBEDDERS: Final = KnownTools(
+    "Those of them that can put an argument into a title or an image. A run must use each absolute path that they get.",
+    "ffmpeg, HandBrakeCLI, flac, lame, oggenc, opusenc, sox, composite, convert, magick, mogrify, gs",
+)
 PATTERN_TOOLS: Final = KnownTools(
-    "Tools that look for text. An absolute path in their pattern or script, their first operand, keeps a run at home.",
-    "grep, egrep, fgrep, rg, sed, awk, gawk, mawk, jq, expr",
+    "Those of them that look for text. An absolute path in their pattern, their first operand, keeps a run at home.",
+    "grep, egrep, fgrep",
 )
 PATTERN_OPTIONS: Final = KnownNames(
     "The options after which those tools take further text.",

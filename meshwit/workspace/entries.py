@@ -125,7 +125,6 @@ class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
         needs: the run has not started, because the device needs this `Completeness`.
         was_searched: another program has gone through the copy, and may be the one that used or missed paths.
         unused: the beginning of an absolute path that was made to lead into the copy, and that it has not used.
-        proven_usage: that of its request, if it has used all such paths.
         misspelled: how such a path has become part of its result. It completes "it ...".
     """
 
@@ -142,7 +141,6 @@ class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
     needs: int = 0
     was_searched: bool = False
     unused: bytes | None = None
-    proven_usage: str = ""
     misspelled: str = ""
 
 

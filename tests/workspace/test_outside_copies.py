@@ -21,6 +21,7 @@ from tests.workspace.both_ends import PYTHON, BothEnds
 pytestmark = pytest.mark.processes
 
 needs_shell = pytest.mark.skipif(sys.platform != "linux" or not shutil.which("bash"), reason="needs GNU tools")
+needs_cp = pytest.mark.skipif(not shutil.which("cp"), reason="needs cp")
 SECRET = b"the private key"
 FILES = {
     "work/in.txt": b"inside\n",
@@ -43,18 +44,6 @@ FILES = {
     "home/.AWS/credentials": SECRET,
     "home/Library/Keychains/login": SECRET,
 }
-OPTIONS_SCRIPT = """#!/bin/bash
-shopt -s extglob
-cat <<-END | rev
-\tusage: don't [-v | -q] FILE
-\tEND
-case $1 in
-  -q|--quiet) echo quiet | rev ;;
-  # the usual | choice
-  --verbose|-v) cat "$2" | rev ;;
-esac
-[[ $1 =~ -q|-v ]] && ls -d sub/@(deep|other).txt | rev
-"""
 
 
 class Disk:
@@ -82,7 +71,7 @@ class Disk:
             (self.top / "work/paths.txt").write_text(f"{self.top}/data/a.txt\n")
             (script := self.top / "home/step.sh").write_text(f'#!/bin/sh\ncat "$1" {self.top}/data/b.txt ~/notes.txt\n')
             script.chmod(0o755)
-            (script := self.top / "home/options.sh").write_text(OPTIONS_SCRIPT)
+            (script := self.top / "work/wc").write_text("#!/usr/bin/env perl\nprint length $ARGV[0]")
             script.chmod(0o755)
         return self.describe()
 
@@ -144,26 +133,13 @@ TRAVELLING = [
     "cat linked/a.txt > linked/c.txt",
     "wc -l TOP/alias/in.txt",
     "cd TOP/data && cat a.txt > from_a.txt",
-    "~/step.sh TOP/data/a.txt",
-    "sh ../home/step.sh in.txt",
-    'dir="$(cd "$(dirname sub/deep.txt)" && pwd)"; cat "$dir/deep.txt" in.txt; realpath in.txt',
-    "show",
-    "perl -e 'open F, \"TOP/data/a.txt\"; print <F>'",
-    "sed -n -e /alpha/p TOP/data/a.txt; grep -f TOP/data/b.txt TOP/data/b.txt",
     "split -l 1 paths.txt TOP/out/part_",
-    "cp in.txt TOP/out/scratch && cat TOP/out/scratch && rm TOP/out/scratch",
-    "for n in a b; do cat TOP/data/$n.txt > TOP/out/$n; done; cat TOP/data/[ab].txt",
     "grep -H alpha TOP/data/a.txt > found.txt",
-    "cat TOP/data/[ab].txt | sort -r |& gzip -n > TOP/out/a.gz",
-    "set -o pipefail; cat TOP/data/a.txt | false | cat || echo failed; yes | head -1 | wc -l; true",
-    "~/options.sh -v TOP/data/a.txt",
-    "echo 'a|b' \"$(cat TOP/data/a.txt | tr a-z A-Z)\" `cat TOP/data/b.txt | rev` $((1|2)) >| TOP/out/old.txt",
     "cat paths.txt TOP/data/b.txt",
-    "cat TOP/data/a.txt - <<- END | rev\n\tgamma|beta\n\tEND\necho a | rev",
-    "tail -f TOP/data/a.txt | grep -m1 alpha",
-    "awk '{print NR, $1}' TOP/data/a.txt",
-    "[[ $(cat TOP/data/a.txt) =~ (al|be) ]] && echo y | rev",
     "grep -E -c 'alpha|beta' TOP/data/a.txt",
+    "cat TOP/data/a.txt TOP/data/a.txt",
+    "rm -f TOP/data/absent",
+    "echo TOP/data/b.txt && nice -n 5 timeout 60s wc TOP/data/a.txt > TOP/out/n && echo done",
 ]
 
 
@@ -176,7 +152,7 @@ def test_named_paths_travel_and_are_undone(disk, line, place):
 
 @needs_shell
 def test_a_file_beside_a_named_one_follows_when_it_is_missed(disk):
-    line = 'f=TOP/data/map.shp; cat "$f" "${f%.shp}.dbf"'
+    line = 'f=../data/map.shp; cat "$f" "${f%.shp}.dbf"'
     assert disk.compare_with_shell(line) == ["worker", "worker"]
 
 
@@ -193,6 +169,20 @@ def test_a_small_folder_that_only_the_program_names_follows_when_it_is_missed(di
     "line",
     [
         "grep -c TOP/data/a.txt paths.txt; true",
+        "timeout 60 grep -c TOP/data/a.txt paths.txt",
+        "echo TOP/data/a.txt > name; md5sum name",
+        "wc -c <(echo TOP/data/a.txt) > /dev/null",
+        "cat -n <<< TOP/data/a.txt",
+        "dirname TOP/data/a.txt",
+        "perl -pe1 < TOP/data/a.txt",
+        "./wc TOP/data/a.txt",
+        "~/step.sh TOP/data/a.txt",
+        "sh ../home/step.sh in.txt",
+        'dir="$(cd "$(dirname sub/deep.txt)" && pwd)"; cat "$dir/deep.txt" in.txt; realpath in.txt',
+        "show",
+        "for n in a b; do cat TOP/data/$n.txt > TOP/out/$n; done; cat TOP/data/[ab].txt",
+        "cat TOP/data/[ab].txt | sort -r |& gzip -n > TOP/out/a.gz",
+        "echo 'a|b' \"$(cat TOP/data/a.txt | tr a-z A-Z)\" `cat TOP/data/b.txt | rev` $((1|2)) >| TOP/out/old.txt",
         "sed 's,TOP/data,there,' paths.txt",
         "echo TOP/data/a.txt | cut -d/ -f3; cat TOP/data/a.txt",
         "tar -czf ../a.tgz TOP/data/a.txt 2>&1; tar -tzf ../a.tgz; rm ../a.tgz",
@@ -204,8 +194,6 @@ def test_a_small_folder_that_only_the_program_names_follows_when_it_is_missed(di
         "pwd | wc -c",
         pytest.param("cat" + " TOP/data/a.txt" * 900, id="long"),
         'sed "s,$(pwd)/../,," paths.txt',
-        "cp --parents TOP/data/a.txt sub",
-        "grep -HZ alpha TOP/data/a.txt",
         "cat ~/notes.txt; gzip -n < ~/step.sh | md5sum",
         "DATA=sub; cat $DATA/deep.txt",
         "grep -H alpha TOP/data/a.txt | gzip -n > ../out/a.gz",
@@ -227,12 +215,39 @@ def test_a_small_folder_that_only_the_program_names_follows_when_it_is_missed(di
         "f=TOP/data/a.txt; cat $f; echo ${#f}",
         "awk '{split(FILENAME, names, \"/\"); print names[3]}' TOP/data/a.txt",
         "echo new > TOP/data/a.txt; xargs cat < paths.txt || true",
+    ],
+)
+def test_a_command_that_may_use_a_path_as_text_runs_once_as_typed(disk, line):
+    assert disk.compare_with_shell(line, is_undone=False) == ["in place"]
+    assert disk.ends.requests[0].needs_relative_paths
+
+
+@needs_shell
+@pytest.mark.parametrize("place", ["worker", "home"])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "cp --parents TOP/data/a.txt sub",
+        "grep -HZ alpha TOP/data/a.txt",
         "echo new > ../data/a.txt; cat $(cat paths.txt) || true",
     ],
 )
-@pytest.mark.parametrize("place", ["worker", "home"])
-def test_a_path_that_is_used_as_text_keeps_its_spelling(disk, line, place):
-    assert disk.compare_with_shell(line, is_undone=False, is_home=place == "home")[-1] == "in place"
+def test_a_result_that_depends_on_the_path_of_its_copy_does_not_count(disk, line, place):
+    assert disk.compare_with_shell(line, is_undone=False, is_home=place == "home") == [place, "in place"]
+
+
+@pytest.mark.skipif(not shutil.which("ffmpeg"), reason="needs ffmpeg")
+@pytest.mark.parametrize(
+    ("arguments", "places"),
+    [
+        ("TOP/out/a.wav", ["worker"]),
+        ("-metadata title=TOP/out/a.wav TOP/out/a.wav", ["in place"]),
+        ("-metadata title=TOP/data/a.txt -f framecrc -", ["worker", "in place"]),
+    ],
+)
+def test_a_tool_that_takes_titles_must_use_its_absolute_paths(disk, arguments, places):
+    line = f"ffmpeg -v error -f lavfi -i sine=d=0.1 {arguments}"
+    assert disk.compare_with_shell(line, is_undone=False) == places
 
 
 @needs_shell
@@ -273,6 +288,7 @@ def test_large_files_beside_a_named_one_are_not_copied_in_vain(disk, monkeypatch
     assert reply.stdout == b"alpha\n" and "too large to copy (3" in reply.why_in_place
 
 
+@needs_cp
 @pytest.mark.skipif(os.name != "nt", reason=NOT_APPLICABLE + "only Windows has drives")
 def test_paths_on_another_drive_travel(disk):
     drives = [f"{letter}:" for letter in "CDZ" if os.path.isdir(f"{letter}:/") and f"{letter}:" != disk.top.drive]
@@ -281,114 +297,28 @@ def test_paths_on_another_drive_travel(disk):
     with tempfile.TemporaryDirectory(dir=f"{drives[0]}/") as other:
         (source := Path(other, "a.txt")).write_bytes(b"far away")
         spelled, result = source.as_posix(), source.with_name("b.txt")
-        reply = disk.ends.run_command(f"{PYTHON.name} -c '{COPY}' {spelled} {result.as_posix()}").reply
-        assert (reply.stdout.strip().decode(), disk.ends.places) == (spelled, ["worker"])
+        disk.ends.run_command(f"cp {spelled} {result.as_posix()}")
+        assert disk.ends.places == ["worker"]
         assert result.read_bytes() == b"far away"
         undo_job([journal for journal, _ in undo.list_jobs()])
         assert not result.exists()
 
 
-COPY = "import shutil, sys; print(sys.argv[1]); shutil.copy(*sys.argv[1:])"
-
-
+@needs_cp
 @pytest.mark.parametrize("place", ["worker", "home"])
 @pytest.mark.parametrize("words", [("TOP/data/my clip.txt", "../out/old.txt"), ("TOP/work/in.txt", "TOP/out/new.txt")])
 def test_paths_travel_on_every_system(disk, words, place):
     arguments = [word.replace("TOP", disk.top.as_posix()) for word in words]
-    command = " ".join([PYTHON.name, "-c", *(f"'{word}'" for word in (COPY, *arguments))])
-    assert disk.compare(command, [PYTHON, "-c", COPY, *arguments], is_home=place == "home") == [place]
+    command = " ".join(["cp", *(f"'{word}'" for word in arguments)])
+    assert disk.compare(command, ["cp", *arguments], is_home=place == "home") == [place]
 
 
-OPEN = "import sys, os, pathlib, zlib; p = sys.argv[1]; open(p).read(); "
-
-
-@pytest.mark.parametrize("place", ["worker", "home"])
-@pytest.mark.parametrize(
-    "use",
-    [
-        'print(p.split("/")[1])',
-        'print(p.split("/")[3])',
-        "print(pathlib.Path(p).parts[2])",
-        "print(len(p))",
-        "print(zlib.crc32(os.path.abspath(p).encode()))",
-        'open("plot.bin", "wb").write(zlib.compress(p.encode()))',
-        'open("%x.txt" % zlib.crc32(p.encode()), "w")',
-    ],
-)
-def test_a_program_that_opens_a_path_and_computes_with_it_gets_it_as_typed(disk, use, place):
-    path = (disk.top / "data/a.txt").as_posix()
-    command, plain = f"{PYTHON.name} -c '{OPEN}{use}' '{path}'", [PYTHON, "-c", OPEN + use, path]
-    assert disk.compare(command, plain, is_home=place == "home", is_undone=False) == [place, "in place"]
-
-
-@pytest.mark.parametrize("use", ["p.removeprefix(folder + '/')", "p.replace(folder, '')"])
-def test_a_script_that_names_a_folder_above_its_argument_gets_that_as_typed(disk, monkeypatch, use):
-    monkeypatch.setitem(FILES, "work/s.py", f"{OPEN}folder = '{disk.top.as_posix()}'; print({use})".encode())
-    path = (disk.top / "data/a.txt").as_posix()
-    assert disk.compare(f"{PYTHON.name} s.py '{path}'", [PYTHON, "s.py", path], is_undone=False) == [
-        "worker",
-        "in place",
-    ]
-
-
-def test_the_bytecode_of_a_module_is_no_difference(disk, monkeypatch):
-    monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
-    monkeypatch.delenv("PYTHONSAFEPATH", raising=False)
-    disk.build()
-    disk.ends.write({"helper.py": f"{OPEN}print(1)".encode()})
-    disk.ends.run_command(f"{PYTHON.name} -c 'import helper' '{disk.top.as_posix()}/data/a.txt'", is_home=True)
-    assert disk.ends.places == ["home"] and (disk.ends.folder / "__pycache__").exists()
-
-
-@needs_shell
-@pytest.mark.parametrize(
-    ("line", "count"),
-    [
-        ("perl -pe1 TOP/data/a.txt", 2),
-        ("cat TOP/data/a.txt TOP/data/a.txt", 2),
-        ("perl -ne1 TOP/data/a.txt", 1),  # it has no result
-        ("perl -pe1 < TOP/data/a.txt", 1),
-        ("perl -pe1 ../data/a.txt", 1),
-        ("[[ -f in.txt ]] && nice -n 5 timeout 60s cat TOP/data/a.txt", 1),
-        ("sh TOP/home/step.sh in.txt", 1),
-    ],
-)
-def test_only_a_run_that_may_use_a_path_as_text_is_made_twice(disk, monkeypatch, tmp_path, line, count):
-    (starts := tmp_path / "starts").touch()
-    (tmp_path / "count.sh").write_text(f"echo >> {starts}")
-    monkeypatch.setenv("BASH_ENV", str(tmp_path / "count.sh"))
-    disk.build()
-    assert not disk.ends.run_command(line.replace("TOP", str(disk.top)), is_home=True).reply.status
-    assert (disk.ends.places, starts.read_text()) == (["home"], "\n" * count)
-
-
-@pytest.mark.parametrize(
-    "use",
-    [
-        "print(p, os.path.basename(p), pathlib.Path(p).parent.name, pathlib.Path(p).resolve().as_posix())",
-        'print(repr(p), file=open("found.txt", "w")); print(os.getpid(), file=sys.stderr)',
-        '[open("part%d" % n, "w").write(p * 9) for n in range(300)]',
-    ],
-)
-def test_a_program_that_prints_a_path_or_uses_its_end_runs_anywhere(disk, use):
-    path = (disk.top / "data/a.txt").as_posix()
-    assert disk.compare(f"{PYTHON.name} -c '{OPEN}{use}' '{path}'", [PYTHON, "-c", OPEN + use, path]) == ["worker"]
-
-
-BYTES = 'import sys; sys.stdout.buffer.write(open(sys.argv[1], "rb").read())'
-NAME = 'import sys; open(sys.argv[1], "rb").read(); sys.stdout.write(sys.argv[1])'
-REVERSE = "import sys; sys.stdout.buffer.write(sys.stdin.buffer.read()[::-1])"
-
-
-@pytest.mark.skipif(not shutil.which("sh"), reason="needs a POSIX shell")
-@pytest.mark.parametrize(("code", "place"), [(BYTES, "worker"), (NAME, "in place")], ids=["bytes", "name"])
-def test_pipes_are_watched_on_every_system(disk, code, place):
-    disk.build()
-    (file := disk.top / "data/a.txt").write_bytes(content := bytes(range(256)) * 1000)
-    command = f"{PYTHON.name} -c '{code}' '{file.as_posix()}' | {PYTHON.name} -c '{REVERSE}' > result"
-    assert not disk.ends.run_command(command).reply.status
-    assert (disk.ends.folder / "result").read_bytes()[::-1] == (content if code == BYTES else file.as_posix().encode())
-    assert disk.ends.places[-1] == place
+@pytest.mark.parametrize(("top", "place"), [("TOP", "in place"), ("..", "worker")])
+def test_a_program_that_computes_with_a_path_travels_only_with_a_relative_one(disk, top, place):
+    code = "import sys, zlib; print(open(sys.argv[1]).read(), zlib.crc32(sys.argv[1].encode()))"
+    path = f"{top}/data/a.txt".replace("TOP", disk.top.as_posix())
+    command = f"{PYTHON.name} -c '{code}' '{path}'"
+    assert disk.compare(command, [PYTHON, "-c", code, path], is_undone=False) == [place]
 
 
 @pytest.mark.parametrize(

@@ -59,15 +59,7 @@ class AttemptDriver:
         """Build the request for an attempt, with its files if it may need a copy. Raises OSError and ValueError."""
         may_leave = course.place is RunPlace.ANYWHERE or not self.policy.has_home
         may_be_copied = self._allows_copies and may_leave and self._streams.may_be_copied
-        prepare = partial(
-            self._streams.folder.prepare,
-            command,
-            values,
-            options,
-            stdin,
-            may_be_copied=may_be_copied,
-            has_home=self.policy.has_home,
-        )
+        prepare = partial(self._streams.folder.prepare, command, values, options, stdin, may_be_copied=may_be_copied)
         prepared = prepare(course=course)
         if not self._streams.is_alone and self.settlement.add_script_trees(prepared):
             return prepare(course=self.policy.update(course))

@@ -16,9 +16,6 @@ from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
 from meshwit.workspace.commits.undo import KEPT_DAYS
 
 _SIDE_BY_SIDE: Final = "; --in-place runs them side by side, if they share no files"
-_RESPELLED: Final = (
-    "absolute paths led into copies; if a program also uses them as text, as in a title, use relative paths"
-)
 
 
 class JobNotices:
@@ -37,7 +34,7 @@ class JobNotices:
         self._copying: dict[str, str] = {}
         self._systems = SystemsUsed()
         self._in_place, self._why_in_place, self._has_unrecorded = 0, "", False
-        self._has_respelled = False
+        self._kept_by_paths = 0
 
     def announce_withheld(self) -> None:
         """Say what other devices will not see."""
@@ -106,8 +103,8 @@ class JobNotices:
             self._in_place += 1
             self._has_unrecorded |= not reply.is_journalled
             self._why_in_place = self._why_in_place or f"run {number} {why}"
-        elif reply.observations is None:
-            self._has_respelled |= prepared.has_opaque_program
+        if prepared.needs_relative_paths and self._has_others and self._streams.may_be_copied:
+            self._kept_by_paths += 1
 
     def conclude(self) -> list[str]:
         """Keep the details for `meshwit explain`, and return the warnings and the hint for undo."""
@@ -122,8 +119,9 @@ class JobNotices:
             lines += self._settlement.handling.advise()
         if notice := self._systems.take_notice():
             lines.append(notice)
-        if self._has_respelled:
-            lines.append(_RESPELLED)
+        if self._kept_by_paths:
+            runs = count_text(self._kept_by_paths, "run")
+            lines.append(f"absolute paths kept {runs} from devices without a view; relative paths would spread the job")
         if self.leftovers:
             lines.append(f"kept from unfinished runs, and possibly incomplete: {list_some(self.leftovers)}")
         shared = self._supervisor.folder

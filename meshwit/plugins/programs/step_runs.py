@@ -186,14 +186,7 @@ class StepRuns:
         command, values, options, stdin = self._expand(number)
         self.lacks_local_path |= not all(map(os.path.exists, options.local_paths))
         return self._folder.prepare(
-            command,
-            values,
-            options,
-            stdin,
-            course=course,
-            audience=audience,
-            may_be_copied=False,
-            has_home=self.has_home,
+            command, values, options, stdin, course=course, audience=audience, may_be_copied=False
         )
 
     def grouped(self) -> AbstractContextManager[object]:

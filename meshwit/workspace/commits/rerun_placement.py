@@ -62,7 +62,6 @@ class RunCourse(NamedTuple):
         cause: why it is no longer `ANYWHERE`; it completes "it ...".
         may_view: it may run in a file view.
         may_respell: its absolute paths may be changed to lead into a copy.
-        proven_usages: see `RunPaths.usage`. Runs of the job have shown that these paths are no mere text.
         may_share_software: its view may use the device's software mount, where reads are not observed.
         was_in_view: its discarded attempt was, so any change can conflict with its next one.
         has_company: although its place is `ALONE`, other runs have gone on.
@@ -88,7 +87,6 @@ class RunCourse(NamedTuple):
     suspects_search: bool = False
     may_share_software: bool = True
     may_respell: bool = True
-    proven_usages: frozenset[str] = frozenset()
     revision: int = 0
 
 
@@ -233,8 +231,6 @@ class RepeatPolicy:
         """Learn from an attempt that counts. `failure` identifies how it failed; None if it succeeded."""
         if failure is None:
             self._proven.add(device)
-            if usage := attempt.findings.proven_usage:
-                self.start = self.start._replace(proven_usages=self.start.proven_usages | {usage})
             if course.suspect:
                 self._contradict(course)
         elif attempt.is_home:
@@ -269,8 +265,7 @@ class RepeatPolicy:
             self.start = self.start._replace(may_view=False, cause=course.cause)
         if not course.may_respell:
             self._as_typed += 1
-        counterexamples = self._needed.total() - self._as_typed if self.start.proven_usages else 0
-        if self.start.may_respell and self._as_typed >= max(PATTERN_MIN, counterexamples):
+        if self.start.may_respell and self._as_typed >= max(PATTERN_MIN, self._needed.total() / 2):
             self.start = self.start._replace(may_respell=False, cause=course.cause)
         self._learn_paths(course.extra)  # once they start at home, they may also get private files
 

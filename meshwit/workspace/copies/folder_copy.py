@@ -274,14 +274,6 @@ class Workspace:
                         status = folder.lstat()
                     self._placed[path] = laid._replace(folder_ns=status.st_mtime_ns)
 
-    def substitute(self, path: bytes, content: bytes) -> None:
-        """Give a file other content for one run. It still counts as the version that was laid out. Raises OSError."""
-        if (entry := self.entry(path)).kind is not EntryKind.FILE:
-            raise FileNotFoundError(f"{display_path(path)} was not sent")
-        self._remove([path])
-        self._place(path, msgspec.structs.replace(entry, content=content))
-        self._placed[path] = self._placed[path]._replace(wanted=ABSENT_ENTRY)  # the next run gets the original again
-
     def entries(self) -> Entries:
         """What has been laid out."""
         return {path: laid.entry for path, laid in self._placed.items()}
@@ -342,7 +334,7 @@ class Workspace:
         *,
         real_root: bytes | None = None,
         checked: Iterable[bytes] = (),
-        typed: Sequence[bytes] | None = None,
+        finds_aliases: bool = False,
     ) -> CopyChanges:
         """Take out what a run changed.
 
@@ -350,7 +342,7 @@ class Workspace:
             append_only, rewritten: files that are known to have been appended to, or written from their start.
             real_root: replaces the path of `root` in text files.
             checked: the beginnings of paths that the run should have used.
-            typed: the absolute paths that it has got with the root before them; None if no spelling can mislead it.
+            finds_aliases: report if it may have reached a file that it has replaced by the original's path.
 
         Raises:
             OSError, ValueError: the changes cannot be returned. The workspace is then unusable.
@@ -382,7 +374,7 @@ class Workspace:
             outside = b"" if self._has_outside else self._parents.find_use()
             is_approximate = self._parents.is_approximate
             self._lineage = None if outside else self._lineage
-        misspelled = "" if typed is None else self._find_typed_path(finder.read, typed, result.changes)
+        misspelled = self._find_alias(finder.read, result.changes) if finds_aliases else ""
         self._remove(finder.touched)
         for path in self._placed:
             self._rearm(path)
@@ -399,16 +391,15 @@ class Workspace:
             self._bait.renew()
         return result._replace(findings=findings)
 
-    def _find_typed_path(self, read: Sequence[bytes], typed: Sequence[bytes], changes: Entries) -> str:
-        """Return how a run has met one of its paths without the root, which completes "it ..."; empty if it has not.
+    def _find_alias(self, read: Sequence[bytes], changes: Entries) -> str:
+        """Return how a run has met the absolute path of a changed file, which completes "it ..."; empty if it has not.
 
-        That spelling compares as unequal, and leads to the earlier version of a file that the run has changed.
+        That path lacks the root, so it leads to the earlier version.
         """
         replaced = [path for path in changes if path.startswith(b"/") and self.entry(path).kind is EntryKind.FILE]
-        if not (typed or replaced):
+        if not replaced:
             return ""
-        folders = {folder for path in typed for folder in list_upwards(path) if folder.count(b"/") > bool(self._drive)}
-        paths = TypedPaths([*typed, *map(_parent, replaced)], folders, has_drives=bool(self._drive))
+        paths = TypedPaths(map(_parent, replaced), has_drives=bool(self._drive))
         for path in read if self.recording.files else self._named:
             if (entry := self.entry(path)).kind is EntryKind.FILE:
                 with contextlib.suppress(OSError), self._original(path, entry) as file:

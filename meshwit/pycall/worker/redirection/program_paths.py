@@ -101,10 +101,7 @@ def _takes_paths_as_text(guard: ForeignFiles, command: Any, *, is_shell: bool) -
 
 
 def _list_text(code: str) -> list[Word]:
-    """Nothing watches the pipes of a call's commands, where any argument could be printed and then cut up.
-
-    Nor can a call be made twice, to compare two spellings as `programs.respelling` does.
-    """
+    """With a pipe, any argument could be printed and then cut up."""
     words = ShellScanner().feed(code).words()
     return select_text(words) + select_opaque(words) + [word for word in words if find_pipes(code) and not word.after]
 
