@@ -4,8 +4,9 @@ import contextlib
 import linecache
 import re
 import sys
+from concurrent.futures import Future
 from functools import lru_cache
-from typing import Final
+from typing import Any, Final
 
 from meshwit.lazy import lazy_module
 from meshwit.outcome import TaskFault
@@ -25,7 +26,10 @@ class TaskError(Exception):
         traceback: its last lines on the peer that ran the task; may be empty.
         kind: `raised` by the activity, `killed`, beyond its `timeout` or `memory` limit, `unencodable` and so on.
         peer: name of the peer that ran the task.
+        has_connected: the task had connected to another program, so running it again may repeat a request.
     """
+
+    has_connected = False
 
     def __init__(self, message: str, traceback: str = "", kind: str = "raised", peer: str = "") -> None:
         super().__init__(message)
@@ -45,7 +49,15 @@ class TaskExitError(TaskError, SystemExit):
 def task_error(fault: TaskFault) -> TaskError:
     """The exception for a task that failed without one of its own."""
     kind: type[TaskError] = process_died.ProcessDiedError if fault.kind == "killed" else TaskError
-    return kind(fault.message, fault.traceback, fault.kind, fault.peer)
+    error = kind(fault.message, fault.traceback, fault.kind, fault.peer)
+    error.has_connected = fault.has_connected
+    return error
+
+
+def find_final_error(task: Future[Any]) -> TaskError | None:
+    """Return the error of an ended task that made calls for others, if those must not be made again."""
+    error = None if task.cancelled() else task.exception()
+    return error if isinstance(error, TaskError) and error.has_connected else None
 
 
 class StreamEndedError(Exception):

@@ -21,7 +21,7 @@ from meshwit.programs.run_paths import PathGatherer, RunPaths
 from meshwit.pycall.folder_queries import Location
 from meshwit.pycall.served_outside import ServedOutside
 from meshwit.system import SYSTEM
-from meshwit.workspace.commits.destination import Destination
+from meshwit.workspace.commits.destination import AppliedAttempt, Destination
 from meshwit.workspace.commits.validation import Attempt, Discard
 from meshwit.workspace.copies.layers import FOLDER_LOCK, LAYER_BYTES_MAX, NotPortableError
 from meshwit.workspace.copies.snapshots import FolderSnapshot
@@ -79,6 +79,9 @@ class Commit(msgspec.Struct, frozen=True, tag=2):
     process: int
     label: str | None = None
     """The label in the names of conflicting files, if the task cannot be repeated. With None, a conflict is refused."""
+    has_connected: bool = False
+    result: bytes = b""
+    """See `RunningTask.encode_result`."""
 
 
 class Spell(msgspec.Struct, frozen=True, tag=3):
@@ -278,14 +281,18 @@ class ServedFolder:
                 check_inside(path)
         appended = {path for path, entry in query.entries.items() if entry.kind is EntryKind.APPENDED}
         attempt = Attempt(query.entries, query.seen, keeps_conflicts=query.label is not None, append_only=appended)
-        attempt = attempt._replace(kinds=PathKinds(os.fsencode(self._folder), changed=query.entries))
-        if self._recorded is None:
-            outcome = self._destination.apply(attempt, query.label or "")
-        else:
-            outcome = self._recorded.apply(self._destination, attempt, query.label or "", item)
-        if isinstance(outcome, Discard):
+        kinds = PathKinds(os.fsencode(self._folder), changed=query.entries)
+        attempt = attempt._replace(kinds=kinds, has_connected=query.has_connected)
+        if isinstance(outcome := self._apply(attempt, query.label or "", item), Discard):
+            if query.has_connected:  # nothing will write its files again
+                self._apply(attempt.as_remains(), f"call-{item}", None)
             raise NotPortableError(outcome.detail)
         return FolderAnswer(conflicts=outcome.conflicts)
+
+    def _apply(self, attempt: Attempt, label: str, item: int | None) -> AppliedAttempt | Discard:
+        if self._recorded is None:
+            return self._destination.apply(attempt, label)
+        return self._recorded.apply(self._destination, attempt, label, item)
 
     def _check_paths(self, paths: list[bytes]) -> list[str]:
         for path in paths:

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from meshwit.attempts.causes import Discard, DiscardReason
 from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry
 from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.paths import is_code
@@ -110,6 +111,23 @@ class ViewFaultKind(enum.IntEnum):
     PROCESSOR = 6
     SERVICE = 7
     MEMORY = 8
+    SHARED = 9
+    OVERTAKEN = 10
+
+
+_REASONS: Final = {
+    ViewFaultKind.SERVING: DiscardReason.SERVING,
+    ViewFaultKind.CHANGED: DiscardReason.CONFLICT,
+    ViewFaultKind.PRIVATE: DiscardReason.PRIVATE,
+    ViewFaultKind.UNSUPPORTED: DiscardReason.NO_VIEW,
+    ViewFaultKind.SPECIAL: DiscardReason.SPECIAL,
+    ViewFaultKind.SERVICE: DiscardReason.SERVICE,
+    ViewFaultKind.MEMORY: DiscardReason.MEMORY,
+    ViewFaultKind.RECALLED: DiscardReason.RECALLED,
+    ViewFaultKind.PROCESSOR: DiscardReason.PROCESSOR,
+    ViewFaultKind.SHARED: DiscardReason.SHARED,
+    ViewFaultKind.OVERTAKEN: DiscardReason.OVERTAKEN,
+}
 
 
 class ViewFault(msgspec.Struct, frozen=True, array_like=True):
@@ -125,6 +143,17 @@ class ViewFault(msgspec.Struct, frozen=True, array_like=True):
     path: bytes = b""
     is_of_sharing: bool = False
 
+    @classmethod
+    def of(cls, discard: Discard) -> ViewFault:
+        """Return the fault for a refusal by the caller's device."""
+        kinds = (kind for kind, reason in _REASONS.items() if reason is discard.reason)
+        return cls(next(kinds, ViewFaultKind.SPECIAL), discard.detail, discard.paths[0] if discard.paths else b"")
+
+    def as_discard(self) -> Discard:
+        """The same cause, as `attempts` takes it."""
+        reason = DiscardReason.SOFTWARE if self.is_of_sharing else _REASONS[self.kind]
+        return Discard(reason, self.detail, [self.path] if self.path else ())
+
 
 class TaskObservations(msgspec.Struct, omit_defaults=True):
     """All that one attempt has seen, except the system's own folders.
@@ -138,6 +167,9 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
         omitted: changes that the view took for tool state and could not send, each with the fault if it is data.
         live: these were sent while it ran, and are not validated.
         partial: while it runs, a live path whose new text has begun to grow under another name.
+        has_connected: it has connected to another program.
+        was_stopped: the fault is from the check before its first connection.
+        has_synced: some of its changes were applied while it ran, and are not among the others.
     """
 
     folder: bytes = b""
@@ -151,6 +183,9 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
     omitted: dict[bytes, ViewFault] = {}
     live: LivePaths | None = None
     partial: bytes = b""
+    has_connected: bool = False
+    was_stopped: bool = False
+    has_synced: bool = False
 
     def is_live(self, path: bytes) -> bool:
         """Return whether an absolute path is among the live ones."""

@@ -1,7 +1,8 @@
 """Group the short calls of a `map`: a task and a future cost 50 times as much as an empty call.
 
 A group is one task; see `worker.grouped_calls`. Failures are handled per call, so a call becomes its own task if the
-group did not run it, the group's task failed, or it failed on another device.
+group did not run it, the group's task failed, or it failed on another device. If a group fails after it has connected to
+another program, nobody knows which of its calls have run, so all of them fail.
 """
 
 import pickle
@@ -12,6 +13,7 @@ from typing import Any, Final
 
 from meshwit.blob import Blob
 from meshwit.client.streams import Entry, Stream
+from meshwit.client.task_errors import find_final_error
 from meshwit.peer.protocol.stream_needs import ItemLabel
 from meshwit.pycall.function_calls import PackedFunction, pack_call
 from meshwit.pycall.pickling.call_pickles import loaded
@@ -107,6 +109,10 @@ class CallGroup:
                 return
             if task.exception() is None:
                 self._handle_outcome(task.result())
+            elif error := find_final_error(task):
+                self.rest += [Future() for _ in range(len(self._calls))]
+                for future in self.rest:
+                    future.set_exception(error)
             self._on_timed(self.call_s)
             made = len(self.values) + len(self.rest)
             left = islice(self._calls, made, None) if made < len(self._calls) else ()

@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from meshwit.attempts.causes import DiscardReason
 from meshwit.blob import Blob
 from meshwit.client import session
 from meshwit.client.connection.control_client import first_peer
@@ -70,7 +71,6 @@ from meshwit.pycall.pickling_errors import annotate_pickling_error
 from meshwit.pycall.program_imports import ProgramImports
 from meshwit.pycall.routing import CallPattern, CallRoute, PoolFeatures, choose_route, import_name
 from meshwit.pycall.shared_arrays import SharedArrays
-from meshwit.pycall.worker.file_guard import USES
 from meshwit.pycall.worker.grouped_calls import FlatCalls
 from meshwit.requirements.allowed_functions import requirement_for
 from meshwit.workspace.file_view.availability import require_live_paths, require_local_paths
@@ -522,7 +522,9 @@ class CallStreams:
         with self._lock:
             if self._peer is not None:
                 self._peer = None
-                _log.warning("the peer of this device has stopped: the program continues alone, on this device")
+                _log.warning(
+                    "the peer of this device has stopped: the program continues alone, and its unfinished calls start again"
+                )
             return self._open(form, needs, snapshot)
 
     def _open(self, form: CallForm, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
@@ -653,7 +655,8 @@ class CallStreams:
         """The exception of a task that failed; an initializer that fails breaks the executor."""
         if fault.pickled:
             return exception_of(*loaded(fault.pickled, ()))
-        if fault.message.startswith(USES) and os.path.isabs(fault.message.removeprefix(USES).strip()):
+        discard = fault.discard
+        if discard and discard.reason is DiscardReason.UNSENT and any(map(os.path.isabs, discard.paths)):
             remedy = "for data that the workers have themselves, pass its folder to `Executor` in `local`"
             fault = msgspec.structs.replace(fault, message=f"{fault.message}; {remedy}")
         if not self._pool.initializer or fault.kind != "unloadable":

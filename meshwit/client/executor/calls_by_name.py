@@ -71,6 +71,9 @@ class RepeatedCalls:
         name, arguments, named = entry.item
         if fault.kind == "unencodable":
             self._shared.need_pickle.add(name)
+        if fault.has_connected:
+            entry.future.set_exception(task_error(fault))
+            return
         with self._lock:
             self._running += 1
             try:

@@ -12,12 +12,15 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from meshwit.blob import Blob
 from meshwit.client.executor import task_output
 from meshwit.client.streams import Entry, Stream
+from meshwit.client.task_errors import find_final_error
 from meshwit.model.joined_output import split_streams
+from meshwit.outcome import TaskFault
 from meshwit.pycall.local_connection import Listener, LocalConnection
 from meshwit.pycall.pickling.call_pickles import pickled
 from meshwit.pycall.worker.served_calls import serve
@@ -116,7 +119,7 @@ class DirectCalls:
     def _main(self, first: Item) -> None:
         """Serve calls from a worker process, starting with `first`, until they stop."""
         task: Future[Any] | None = None
-        self._served = 0
+        self._served, is_sent = 0, False
         try:
             if self._lent is None:
                 self._lent = self._lend()
@@ -132,18 +135,28 @@ class DirectCalls:
         else:
             with line, suppress(OSError):  # the process ends by its call, by its owner, or by `submit`
                 line.send(_encode_message(first))
+                is_sent = True
                 self._enough = IN_A_ROW
                 self._line = line
                 self._read(line)
         with self._lock:
             self._line = None
             call, self._call = self._call, None
-        if call is not None:
+        if call is not None and is_sent and task is not None:
+            task.add_done_callback(partial(self._settle_lost, call))
+        elif call is not None:
             self._stream.returned(call)
         if task is not None and self._lent is not None:
             self._lent.follow([], max(0, self._served - 1))  # the task itself is one
             wait([task], LENT_S)
         self._has_thread = False
+
+    def _settle_lost(self, call: Entry, task: Future[Any]) -> None:
+        """Run a call again whose process has ended, unless that had connected to another program."""
+        if (error := find_final_error(task)) is None:
+            self._stream.returned(call)
+        else:
+            self._stream.settled(call, TaskFault(error.kind, error.message, error.traceback, has_connected=True))
 
     def _read(self, line: LocalConnection) -> None:
         """Deliver results until the calls stop. Raises OSError."""

@@ -46,6 +46,7 @@ from meshwit.pycall.pickling.by_value import FUNCTIONS
 from meshwit.pycall.pickling.call_loading import CallLoading
 from meshwit.pycall.worker.breakpoints import explain_breakpoint
 from meshwit.pycall.worker.caller_settings import CallerSettings
+from meshwit.pycall.worker.connection_watch import ConnectionWatch
 from meshwit.pycall.worker.conventions.adoption import Conventions
 from meshwit.pycall.worker.dropped_variables import watch_variables
 from meshwit.pycall.worker.file_guard import ForeignFiles
@@ -381,12 +382,16 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
     access = folder_mirror.FolderAccess(*setup["folder_access"]) if calling and setup.get("folder_access") else None
     if ViewedCalls.current is not None:
         ViewedCalls.current.begin(*setup["view_step"])
-    job = None
+    job, watch = None, None
+    if setup.get("watches_connections") and not (ViewedCalls.current and ViewedCalls.current.sees_connections):
+        watch = ConnectionWatch.current or ConnectionWatch()
+    is_remote_call = calling is not None and not calling["folder"]
     if calling is not None:
         adopt = partial(_workshop.adopt_caller, cores=setup.get("cores", 0), access=access)
         if setup.get("journal") and calling["folder"] and ViewedCalls.current is None:
             job = JournalledJob(setup["journal"], calling["name"], calling["folder"])
-        (_workshop.journalled(adopt, job) if job else adopt)(calling)  # its initializer may open a log
+        with watch.loading(is_remote_call=is_remote_call) if watch else contextlib.nullcontext():
+            (_workshop.journalled(adopt, job) if job else adopt)(calling)  # its initializer may open a log
     _workshop.load(setup["controllers"])
     roots = setup.get("roots")
     context = _workshop.context
@@ -421,6 +426,8 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
     )
     if calling is not None and calling.get("imports"):
         function = _workshop.import_effects.before(function)
+    if watch is not None:
+        function = watch.watched(function, is_remote_call=is_remote_call)
     if _workshop.inputs is not None and calling is not None and ViewedCalls.current is None:
         function = _workshop.inputs.traced(
             function, is_caller_absent=not calling["serves_folder"] or calling["is_away"]

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from meshwit.attempts.causes import DiscardReason
 from meshwit.lazy import is_installed
 from meshwit.peer.exec.messages import TaskFailure
 
@@ -22,7 +23,6 @@ _REMEDY: Final = (
     "to avoid that, let each call write and close files of its own; "
     "if a file is only a library's cache or log, set MESHWIT_TOOL_STATE to its path"
 )
-_OF_SOFTWARE: Final = "SoftwareForeignFileError"
 _MISSING_MODULE: Final = re.compile(r"No module named '(\w+)'")
 
 
@@ -89,13 +89,12 @@ class StepViews:
         for item, failure in failures.items() if step and batch in step.viewed_batches else ():
             assert step is not None
             self._report_discard(number, step, failure)
+            cause = failure.discard and failure.discard.reason
             if "SIGILL" in failure.message and failure.kind in ("killed", "unloadable", "unstartable"):
                 self._refuse(number, "has a processor that lacks an instruction of the caller's software")
-            elif failure.type.endswith("OutdatedForeignFileError") and step.outdated[item] < OUTDATED_MAX:
+            elif cause is DiscardReason.CONFLICT and step.outdated[item] < OUTDATED_MAX:
                 step.outdated[item] += 1
-            elif failure.type.endswith(_OF_SOFTWARE) or (
-                failure.kind == "unstartable" and batch in step.sharing_batches
-            ):
+            elif cause is DiscardReason.SOFTWARE or (failure.kind == "unstartable" and batch in step.sharing_batches):
                 if (unshare := step.unshare) and not step.has_left:
                     step.unshare = None
                     unshare()
@@ -110,11 +109,17 @@ class StepViews:
 
     def _report_discard(self, number: int, step: _Step, failure: TaskFailure) -> None:
         """The call may have printed results, which the user must not take for those that count."""
-        cause = failure.message.partition(", since it ")[2] if failure.type.endswith("ForeignFileError") else ""
-        if cause and cause not in step.reported and len(step.reported) < REPORTED_MAX:
-            step.reported.add(cause)
-            self._notify(number, f"a call was discarded with all that it wrote, because it {cause}")
-            if len(step.reported) == 1 and not failure.type.endswith(_OF_SOFTWARE):
+        discard = failure.discard
+        if (
+            discard is None
+            or failure.has_connected
+            or discard.reason in (DiscardReason.OVERTAKEN, DiscardReason.SHARED)
+        ):
+            return
+        if discard.detail not in step.reported and len(step.reported) < REPORTED_MAX:
+            step.reported.add(discard.detail)
+            self._notify(number, f"a call was discarded with all that it wrote, because it {discard.detail}")
+            if len(step.reported) == 1 and discard.reason is not DiscardReason.SOFTWARE:
                 self._notify(number, _REMEDY)
 
 
@@ -123,8 +128,8 @@ def _explain_leaving(failure: TaskFailure, *, is_last_resort: bool) -> str:
     if failure.kind == "unstartable" or is_broken:
         cause = failure.traceback.strip().rpartition("\n")[2] or failure.message
         return f"the caller's Python does not start there ({cause})"
-    if failure.type.endswith("ForeignFileError" if is_last_resort else "UnviewableForeignFileError"):
-        return f"a call {failure.message.partition(', since it ')[2] or failure.message}"
+    if (discard := failure.discard) and discard.reason is not DiscardReason.OVERTAKEN:
+        return f"a call {discard.detail}" if is_last_resort or discard.reason is DiscardReason.NO_VIEW else ""
     if (found := _MISSING_MODULE.fullmatch(failure.message)) and is_installed(found[1]):
         return f"only it has {found[1]}"
     return ""

@@ -217,7 +217,7 @@ class FileAccesses:
             return self.access.ask(Locate(os.fsencode(path), folder, os.fsencode(relative))).locations
         return []
 
-    def finish(self, *, commit: bool, has_raised: bool) -> None:
+    def finish(self, value: object, *, commit: bool, has_raised: bool) -> None:
         """End a call. The message of an error completes "uses the file"."""
         before, self._children, self.has_opened_folder = self._children, None, False
         try:
@@ -227,7 +227,7 @@ class FileAccesses:
                 with self._use_mirror() as mirror:
                     if unused := self._respelled.find_unused(self._workspace.recording):
                         raise ValueError(f"{os.path.basename(unused)}, whose path a program may have taken for text")
-                    mirror.finish(commit=commit, has_raised=has_raised, drive=self._drive)
+                    mirror.finish(value, commit=commit, has_raised=has_raised, drive=self._drive)
         finally:
             self._mirror, self._respelled = None, RespelledWords()
 

@@ -20,14 +20,17 @@ import threading
 import time
 import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import lru_cache
 from itertools import dropwhile
 from pathlib import Path
 from types import BuiltinFunctionType, CodeType
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
+
 import meshwit
+from meshwit.attempts.causes import Discard, DiscardError, DiscardReason
 from meshwit.blob import Blob, BlobSource
 from meshwit.files.output_capture import rewrite_output
 from meshwit.files.unpacked_modules import ABOVE
@@ -58,6 +61,7 @@ from meshwit.pycall.worker.redirection.stand_in_paths import StandInPaths
 from meshwit.pycall.worker.redirection.unredirected_use import UnredirectedUse
 from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.system.network_mounts import list_network_mounts
+from meshwit.workspace.paths import display_path
 
 if TYPE_CHECKING:
     from meshwit.pycall.worker.file_accesses import FileAccesses
@@ -65,10 +69,7 @@ if TYPE_CHECKING:
 
 psutil = lazy_module("psutil")
 
-USES: Final = "uses the file"
-NEEDS_HOME: Final = "needs the caller's device"
-STARTS: Final = "starts another program"
-SHARES: Final = "uses shared state of `multiprocessing`"
+SHARES: Final = Discard(DiscardReason.SPECIAL, "uses shared state of `multiprocessing`")
 SHARED_STATE: Final = frozenset(
     {
         ("multiprocessing.managers", "RebuildProxy"),
@@ -144,10 +145,6 @@ _GO_ON: Final = frozenset({"_rmtree_safe_fd", "_rmtree_safe_fd_step", "_rmtree_u
 """Standard library functions that use paths relative to an open folder, which was already checked."""
 
 
-class ForeignFileError(BaseException):
-    """A function accessed a file on its caller's device."""
-
-
 class ForeignFiles:
     """Monitors file access by functions in this worker process.
 
@@ -193,7 +190,7 @@ class ForeignFiles:
         self.unredirected = UnredirectedUse()
         self._module_files = ModuleFiles(self._modules)
         self._local: tuple[str, ...] = ()
-        self._refused = ""
+        self._refused: Discard | None = None
         self._to_device: Callable[[str], str] = str
         _network_folders()  # loads a library, which must not happen within a call
         self._calls = self._is_initializing = False
@@ -254,7 +251,7 @@ class ForeignFiles:
             self._files.system = system
 
     def redirect(self, path: str, event: str = "") -> str:
-        """The stand-in for an absolute path of the caller, or for one with `..`. Raises ForeignFileError."""
+        """The stand-in for an absolute path of the caller, or for one with `..`. Raises DiscardError."""
         if self.paths is None or not (self.paths.is_absolute(path) or os.pardir in path):
             return path
         if (paths := self.shown_paths()) is None:
@@ -272,7 +269,7 @@ class ForeignFiles:
             if not self.paths.system.is_windows:
                 folder = path[: found.end(1)]
                 if os.path.islink(folder) or not os.path.isdir(folder):
-                    self._refuse(_file_reason(f"{path}: it passes through a link, or a missing folder"))
+                    self._refuse(describe_file_use(f"{path}: it passes through a link, or a missing folder"))
             path = path[: found.start()] + path[found.end() :] or os.curdir
         return path
 
@@ -304,7 +301,7 @@ class ForeignFiles:
         return self.spell(path, "os.listdir")
 
     def spell(self, path: str, event: str = "") -> str:
-        """The path on this device of the file that a call means. Raises ForeignFileError."""
+        """The path on this device of the file that a call means. Raises DiscardError."""
         if self.is_busy:
             return path
         path = self.redirect(given := self._to_device(path), event)
@@ -316,7 +313,7 @@ class ForeignFiles:
         try:
             spelled = files.spell(relative)
         except (OSError, ValueError) as reason:
-            self._refuse(_file_reason(f"{self._display(relative)}: {reason}"))
+            self._refuse(describe_file_use(f"{self._display(relative)}: {reason}"))
         is_whole = os.path.isabs(path) or spelled.startswith("/")
         return path if spelled == relative else files.find_copy(spelled) if is_whole else spelled
 
@@ -325,7 +322,7 @@ class ForeignFiles:
         folder, name = os.path.split(spelled := self.spell(target))
         written = os.path.basename(self._to_device(target))
         if written not in (name, "") and self._relative(spelled) != self._relative(self.spell(source)):
-            self._refuse(_file_reason(f"{target}: it replaces a file whose name has another letter case"))
+            self._refuse(describe_file_use(f"{target}: it replaces a file whose name has another letter case"))
         return os.path.join(folder, written) if written else spelled
 
     def is_callers(self, path: str) -> bool:
@@ -350,17 +347,21 @@ class ForeignFiles:
             with self._returning:
                 if self._calls and not self._is_initializing and (reason := self._refusal_elsewhere()):
                     self._calls = False
-                    RunningTask.abandon(ForeignFileError(reason))
+                    RunningTask.abandon(DiscardError(reason))
 
-    def _refusal_elsewhere(self) -> str:
-        return os.fsdecode(self._refusal_file.read_bytes()) if self._exists(str(self._refusal_file)) else ""
+    def _refusal_elsewhere(self) -> Discard | None:
+        if not self._exists(str(self._refusal_file)):
+            return None
+        with suppress(msgspec.DecodeError):  # it is still being written
+            return msgspec.msgpack.decode(self._refusal_file.read_bytes(), type=Discard)
+        return None
 
     def checked(self, function: Callable[[Any], Any], access: FolderAccess | None = None) -> Callable[[Any], Any]:
         """Wrap a function to use the caller's files through `access`, and to fail where it cannot."""
 
         def call(item: Any) -> Any:
             if self._refused:
-                raise ForeignFileError(self._refused)
+                raise DiscardError(self._refused)
             if self._files:
                 self._files.access = access
             self._calls, self._made_now, ForeignFiles.call_failed = True, [], False
@@ -380,11 +381,13 @@ class ForeignFiles:
                 returned = self._local_path_in(value) or self.outside.leftover() or self._find_doubt()
                 if self.paths is not None:
                     rewrite_output(self.restore_paths)
-                reason = self._refused or (returned and _file_reason(returned))
+                reason = self._refused or (describe_file_use(returned) if returned else None)
                 is_valid = not (returned or ForeignFiles.call_failed)
-                self._finish(commit=has_returned and is_valid, has_raised=has_raised and is_valid)
-                if self._refused or reason:
-                    raise ForeignFileError(reason or self._refused)
+                # The failure of a call that has connected counts, and so do its files.
+                is_final = RunningTask.has_connected or (has_returned and is_valid)
+                self._finish(value, commit=is_final, has_raised=has_raised and is_valid)
+                if reason := reason or self._refused:
+                    raise DiscardError(reason)
             return value
 
         return call
@@ -401,7 +404,7 @@ class ForeignFiles:
             self._calls = self._is_initializing = False
             self._refused = self._refused or self._refusal_elsewhere()
             if self._refused:
-                raise ForeignFileError(self._refused)
+                raise DiscardError(self._refused)
 
     @contextmanager
     def suspended(self) -> Iterator[tuple[FolderAccess, BlobSource, Path]]:
@@ -429,16 +432,16 @@ class ForeignFiles:
 
         return self.unredirected.find_doubt(self.paths, is_callers, lambda path: files.locate(path, "", ""))
 
-    def _finish(self, *, commit: bool, has_raised: bool) -> None:
+    def _finish(self, value: Any, *, commit: bool, has_raised: bool) -> None:
         try:
             if self._refused:
                 return
             if files := self._active_mirror():
-                files.finish(commit=commit, has_raised=has_raised)
+                files.finish(value, commit=commit, has_raised=has_raised)
             elif left := os.listdir(self._folder):
                 raise ValueError(min(left))
         except (OSError, ValueError) as reason:
-            self._refused = _file_reason(str(reason))
+            self._refused = describe_file_use(str(reason))
 
     def _active_mirror(self) -> FileAccesses | None:
         """The folder, if this process can fetch files for the running call. Its children cannot."""
@@ -467,7 +470,7 @@ class ForeignFiles:
                 raise ValueError("it would find the files of another device")
             self._prepare_program(files, [os.fsdecode(each) for each in words], folder, event)
         except (OSError, ValueError) as reason:
-            self._refuse(f"{STARTS}: {reason}")
+            self._refuse(Discard(DiscardReason.PROGRAM, f"starts another program: {reason}"))
 
     def _prepare_program(self, files: FileAccesses, words: list[str], folder: str, event: str) -> None:
         """Fetch what a program names. The caller's device gets its command without the paths of this device."""
@@ -505,7 +508,7 @@ class ForeignFiles:
         elif event == "pickle.find_class" and arguments in SHARED_STATE and _is_sent_by_caller():
             self._refuse(SHARES)
         elif event == PROGRAM_FILE:  # like the one above, also in the arguments of an initializer
-            self._refuse(_file_reason(arguments[0]))
+            self._refuse(describe_file_use(arguments[0]))
         if not self._calls:
             return
         if event == DATABASE:
@@ -515,14 +518,14 @@ class ForeignFiles:
                 self.unredirected.note_library(*arguments)
         elif event == BY_DESCRIPTOR or (event in LISTING_EVENTS and isinstance(arguments[0], int)):
             if self._files and self._files.has_opened_folder and not asks_for_itself():
-                self._refuse(_file_reason("names in a folder that it has opened as a descriptor"))
+                self._refuse(describe_file_use("names in a folder that it has opened as a descriptor"))
         elif event in PATH_COUNTS:
             for path in arguments[: PATH_COUNTS[event]]:
                 self._check("." if path is None else path, event, arguments)
         elif event in MODE_COPYING_EVENTS:
             self._check(arguments[0], event, arguments)
         elif event == "pickle.find_class" and arguments[0] in native_files.HOLDERS:
-            self._refuse(_file_reason("of a dataset"))
+            self._refuse(describe_file_use("of a dataset"))
         elif event in PROGRAM_EVENTS and not self._is_initializing and not asks_for_itself():
             self._start_program(event, arguments)
         elif event == CALL_BEGINS:
@@ -531,16 +534,16 @@ class ForeignFiles:
                 self.unredirected.note_call(*arguments)
                 files.prefetch_named(arguments[0], arguments[1], self._to_device)
         elif event in COORDINATING_EVENTS and arguments[0] != -1 and self._files and self._files.has_written:
-            self._refuse(_file_reason("that it locks, or maps for writing"))
+            self._refuse(describe_file_use("that it locks, or maps for writing"))
 
-    def _refuse(self, reason: str) -> None:
+    def _refuse(self, reason: Discard) -> None:
         self._refused = self._refused or reason
         if (os.getpid(), threading.get_ident()) != self._task_thread:
-            self._refusal_file.write_bytes(os.fsencode(reason))
+            self._refusal_file.write_bytes(msgspec.msgpack.encode(reason))
             if self._is_initializing:  # there is no call to abandon, so the initializer must come to its end
                 return
             threading.Event().wait()
-        raise ForeignFileError(reason)
+        raise DiscardError(reason)
 
     def _wrap(self, call: Callable[..., Any], event: str = "", *, is_test: bool) -> Callable[..., Any]:
         def asked(path: Any, *arguments: Any, **named: Any) -> Any:
@@ -557,7 +560,7 @@ class ForeignFiles:
         return asked
 
     def _check(self, given: Any, event: str = "", arguments: tuple[Any, ...] = ()) -> None:
-        """Fetch one of the caller's files, or raise ForeignFileError."""
+        """Fetch one of the caller's files, or raise DiscardError."""
         if not isinstance(given, str | bytes | os.PathLike):
             return  # a file descriptor
         if _is_no_file(path := self._to_device(os.fsdecode(given))):
@@ -569,7 +572,7 @@ class ForeignFiles:
         if event in UNTRANSLATED_EVENTS:
             path = self.redirect(path, event)
         elif self.paths and self.paths.is_absolute(path) and self._has_escaped(self.paths.normalize(path)):
-            self._refuse(_file_reason(path))
+            self._refuse(describe_file_use(path))
         if (files := self._active_mirror()) and (relative := self._relative(path)):
             try:
                 if not asks_for_itself():
@@ -580,9 +583,9 @@ class ForeignFiles:
             except OtherCaseError:
                 raise
             except (OSError, ValueError) as reason:
-                self._refuse(_file_reason(f"{self._display(relative)}: {reason}"))
+                self._refuse(describe_file_use(f"{self._display(relative)}: {reason}"))
         elif not asks_for_itself() and self._is_foreign(path, event, arguments):
-            self._refuse(_file_reason(self._as_written(path)))
+            self._refuse(describe_file_use(self._as_written(path)))
 
     def _display(self, path: str) -> str:
         """An outside path of Windows has a `/` before its drive."""
@@ -703,8 +706,9 @@ def _names(outcome: object, name: str, *, with_buffers: bool = False) -> bool:
     return False
 
 
-def _file_reason(path: str) -> str:
-    return f"{USES} {path}"
+def describe_file_use(path: str) -> Discard:
+    """Return the reason for stopping a call that uses a file which this device cannot give it."""
+    return Discard(DiscardReason.UNSENT, f"uses the file {display_path(os.fsencode(path))}", [os.fsencode(path)])
 
 
 def _as_folder(path: str | Path) -> str:

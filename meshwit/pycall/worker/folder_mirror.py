@@ -24,6 +24,7 @@ from meshwit.pycall.folder_queries import CallQuery, Conclude
 from meshwit.pycall.local_connection import LocalConnection
 from meshwit.pycall.served_folder import Commit, Describe, FolderAnswer, FolderQuery, Read, Spell
 from meshwit.pycall.worker.letter_case import CallSpellings, OtherCaseError
+from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.copies.folder_copy import Workspace
@@ -49,6 +50,7 @@ class FolderAccess:
 
     @cached_property
     def _connection(self) -> LocalConnection:
+        RunningTask.own_addresses.add(self._port)
         connection = socket.create_connection(("127.0.0.1", self._port))
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.sendall(self._secret)
@@ -218,10 +220,11 @@ class FolderMirror:
         now = time.monotonic()
         self._checked_at |= {path: now for path, each in described.items() if each.kind is not EntryKind.OMITTED}
 
-    def finish(self, *, commit: bool, has_raised: bool = False, drive: bytes | None = None) -> None:
+    def finish(self, value: object, *, commit: bool, has_raised: bool = False, drive: bytes | None = None) -> None:
         """End the call. Its files stay for the next one. If it `has_raised`, only a last attempt is committed.
 
         Args:
+            value: its result, if it has one.
             drive: see `real_root` of `Workspace.collect`.
         """
         self._release_databases()
@@ -238,7 +241,7 @@ class FolderMirror:
             raise ValueError(f"{display_path(min(missed))}, which was not sent")
         if changed := changes.keys() & {path + end for path in self._databases for end in (b"", *_JOURNALS)}:
             raise ValueError(f"{display_path(min(changed))}, and changes that database")
-        if discard := check_findings(Attempt(changes, seen, findings)):
+        if discard := check_findings(Attempt(changes, seen, findings, has_connected=RunningTask.has_connected)):
             raise ValueError(f"of a call that {discard.detail}")
         if findings.with_copy_path:
             raise ValueError(f"{display_path(findings.with_copy_path[0])}, and writes a path of this device into it")
@@ -253,7 +256,8 @@ class FolderMirror:
             for prefix in (*parents(path), path)
         }
         try:
-            self._access.ask(Commit(changes, before, os.getpid()))
+            result = b"" if value is None else RunningTask.encode_result(value)
+            self._access.ask(Commit(changes, before, os.getpid(), None, RunningTask.has_connected, result))
         except ValueError as reason:
             raise ValueError(f"{name}: {reason}") from None
 

@@ -18,7 +18,9 @@ from meshwit.pycall.pickling.call_loading import CallLoading
 from meshwit.pycall.pickling.call_pickles import function_of, loaded, pickled_reason, pickled_result
 from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.pickling.fresh_callables import fresh
+from meshwit.pycall.worker.connection_watch import ConnectionWatch
 from meshwit.pycall.worker.file_guard import ForeignFiles
+from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
 
 GROUP_S_MAX: Final = 0.1
@@ -48,7 +50,7 @@ class GroupOutcome(NamedTuple):
 
     Attributes:
         values: their results; a tuple is a pickle with its buffers.
-        failure: the next call's pickled exception, if it failed on the caller's device.
+        failure: the next call's pickled exception, if it failed on the caller's device, or had connected.
     """
 
     values: list[Any]
@@ -108,8 +110,15 @@ def call_all(function: Callable[..., Any], code: bytes | Blob | None, calls: Ite
         for fd, text in zip((stdout_fd, stderr_fd), printed, strict=True):
             if text:
                 os.write(fd, text.encode())
-    ForeignFiles.call_failed = failure is not None
-    return GroupOutcome(values, clock() - began, None if ForeignFiles.current or ViewedCalls.current else failure)
+    is_repeated = bool(failure and (ForeignFiles.current or ViewedCalls.current)) and not _has_connected()
+    ForeignFiles.call_failed = is_repeated
+    return GroupOutcome(values, clock() - began, None if is_repeated else failure)
+
+
+def _has_connected() -> bool:
+    if ConnectionWatch.current is not None:
+        ConnectionWatch.current.look()
+    return RunningTask.has_connected or (ViewedCalls.current is not None and ViewedCalls.current.has_connected())
 
 
 def _announcing(function: Callable[..., Any], calls: Iterable[Any]) -> Callable[..., Any]:

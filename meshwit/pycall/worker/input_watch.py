@@ -20,6 +20,7 @@ from typing import Any, Final
 import msgspec
 
 import meshwit
+from meshwit.attempts.causes import DiscardError
 from meshwit.environments.caller import package_folders
 from meshwit.files.unpacked_modules import ABOVE, MODULES
 from meshwit.model.job_variables import describes_session
@@ -32,7 +33,7 @@ from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker import native_files
 from meshwit.pycall.worker.audit_events import PROGRAM_EVENTS
 from meshwit.pycall.worker.call_reports import CallReports
-from meshwit.pycall.worker.file_guard import USES, ForeignFileError, ForeignFiles, asks_for_itself
+from meshwit.pycall.worker.file_guard import ForeignFiles, asks_for_itself, describe_file_use
 from meshwit.pycall.worker.opaque_code import ExtensionScan, is_opaque_library
 from meshwit.pycall.worker.package_watch import MissingPackageError
 from meshwit.pycall.worker.redirection.databases import DATABASE, UNKNOWN_DATABASE, find_database_file
@@ -369,7 +370,7 @@ def _require_files(named: list[bytes], *, is_served: bool) -> None:
     for name in named if is_served else ():
         os.path.exists(os.fsdecode(name))
     if named and not is_served:
-        raise ForeignFileError(f"{USES} {named[0].decode(errors='replace')}")
+        raise DiscardError(describe_file_use(os.fsdecode(named[0])))
 
 
 def _may_be_local(error: BaseException) -> bool:

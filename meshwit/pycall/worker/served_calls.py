@@ -12,6 +12,7 @@ from meshwit.files.output_capture import Capture
 from meshwit.pycall.local_connection import Address, connect
 from meshwit.pycall.pickling.call_pickles import answer_of
 from meshwit.pycall.worker.journalling.change_watch import ChangeWatch
+from meshwit.pycall.worker.running_task import RunningTask
 
 SILENCE_MAX_S: Final = 5.0
 """A caller silent for this long is assumed stopped, and loses the slot."""
@@ -19,6 +20,7 @@ SILENCE_MAX_S: Final = 5.0
 
 def serve(address: Address, key: bytes) -> None:
     """Serve calls until the caller closes the connection."""
+    RunningTask.own_addresses.add(address if isinstance(address, str) else address[1])
     with suppress(OSError), connect(address, key) as line:  # the caller has given up, or was ended
         while call := line.receive(SILENCE_MAX_S):
             line.send(_answer(call))

@@ -17,33 +17,24 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
+from meshwit.attempts.causes import Discard, DiscardError, DiscardReason
 from meshwit.lazy import lazy_module
 from meshwit.outcome import PickledError
 from meshwit.pycall.pickling.call_loading import CallWithdrawn
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
-from meshwit.pycall.worker.file_guard import NEEDS_HOME, SHARED_STATE, SHARES, ForeignFileError, ForeignFiles
+from meshwit.pycall.worker.file_guard import SHARED_STATE, SHARES, ForeignFiles
+from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.workspace.file_view.batches.slot_batch import SlotBatch
 from meshwit.workspace.file_view.batches.task_words import find_call_words, list_words
-from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd
+from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, HOLDS_SOCKET, NEEDS_COMMIT, CallEnd
 
 _launcher = lazy_module("meshwit.system.mounting.launcher")
-_observations = lazy_module("meshwit.workspace.observations")
 
 _LOCKS: Final = frozenset({"fcntl.flock", "fcntl.lockf"})
 _LISTINGS: Final = frozenset({"os.listdir", "os.scandir"})
 _WATCHED: Final = _LOCKS | _LISTINGS | {"os.mkdir", "pickle.find_class", PROGRAM_FILE}
-
-
-class OutdatedForeignFileError(ForeignFileError):
-    """A file that the call depends on has changed. Any device may repeat it."""
-
-
-class UnviewableForeignFileError(ForeignFileError):
-    """The call needs something that a view lacks."""
-
-
-class SoftwareForeignFileError(ForeignFileError):
-    """The call needs a view that does not share its software."""
 
 
 class ViewedCalls:
@@ -52,6 +43,7 @@ class ViewedCalls:
     Attributes:
         current: set in a process that runs in a view.
         scratch: a folder of this device.
+        sees_connections: the view checks each call before its first connection.
         stamps: the encoded `CallStamps` of the latest call of a named map that has used files.
     """
 
@@ -59,12 +51,13 @@ class ViewedCalls:
 
     def __init__(self, channel: int, flag: int, scratch: Path) -> None:
         self.scratch = scratch
-        self.stamps = b""
+        self.stamps, self.sees_connections = b"", False
         self._channel, self._flag = socket.socket(fileno=channel), mmap.mmap(flag, 1)
         self._channel.set_inheritable(False)
         os.close(flag)
         self._step: object = None
-        self._refusal, self._began = "", time.monotonic()
+        self._refusal: Discard | None = None
+        self._began = time.monotonic()
         self._was_withdrawn = False
         self._locked: set[bytes] = set()
         self._shared_folders: dict[str, int] = {}
@@ -87,7 +80,7 @@ class ViewedCalls:
         """Prepare for the calls of a step."""
         if step != self._step:
             self._step = step
-            self._request("begin", folder, step)
+            self.sees_connections = self._request("begin", folder, step)[1]
 
     def checked(self, function: Callable[[Any], Any], folder: bytes, step: object) -> Callable[[Any], Any]:
         """Wrap a function, so that it fails unless its use of files counts."""
@@ -101,6 +94,8 @@ class ViewedCalls:
             if not self._was_withdrawn:
                 self._began = time.monotonic()
             ForeignFiles.call_failed = self._was_withdrawn = False
+            if flag[0] & HOLDS_SOCKET and not self._request("connect")[1]:
+                self._finish(has_raised=False, is_abandoned=True)  # this raises the cause
             try:
                 value = function(item)
             except CallWithdrawn:  # its imports stay, so their use of files counts for the next call
@@ -111,10 +106,14 @@ class ViewedCalls:
                 self._finish(has_raised=is_outcome, is_abandoned=not is_outcome)
                 raise
             if flag[0] or self._refusal:
-                self._finish(has_raised=False, is_abandoned=ForeignFiles.call_failed)
+                self._finish(has_raised=False, is_abandoned=ForeignFiles.call_failed, value=value)
             return value
 
         return call
+
+    def has_connected(self) -> bool:
+        """Whether the running call has connected, as far as can be told without asking the server."""
+        return bool(self._flag[0] & HOLDS_SOCKET)
 
     def _announce(self, batch: SlotBatch | None) -> None:
         """End the server's batch, and begin the next. Calls that use no files do not pay for this."""
@@ -139,10 +138,11 @@ class ViewedCalls:
         finally:
             self._request("write-through", False)
 
-    def _finish(self, *, has_raised: bool, is_abandoned: bool) -> None:
+    def _finish(self, *, has_raised: bool, is_abandoned: bool, value: Any = None) -> None:
         if self._refusal:
-            raise ForeignFileError(self._refusal)
-        if not self._flag[0]:
+            RunningTask.has_connected |= self.has_connected()
+            raise DiscardError(self._refusal)
+        if not self._flag[0] & NEEDS_COMMIT:
             return
         batch = SlotBatch.current
         if batch is not self._batch:
@@ -160,11 +160,14 @@ class ViewedCalls:
             self._began,
             list(map(os.fsencode, searched)),
             batch.position if batch else -1,
+            b"" if value is None else RunningTask.encode_result(value),
+            RunningTask.has_connected,
         )
         self._locked, self._shared_folders, self._searched = set(), {}, set()
-        _, fault, self.stamps, is_queued = self._request("finish", tuple(end))
+        RunningTask.has_connected |= self.has_connected()  # in case the view is lost
+        _, fault, self.stamps, is_queued, RunningTask.has_connected = self._request("finish", tuple(end))
         if fault:
-            raise _describe_fault(*fault) from None
+            raise _decode_fault(fault) from None
         if is_queued and batch:
             self._queued.append(batch.position)
             batch.held, batch.commit = batch.position, self._commit
@@ -174,9 +177,9 @@ class ViewedCalls:
         queued = [self._queued.popleft() for _ in range(len(self._queued))]  # the running call may add its own
         try:
             faults = self._request("commit")[1] if queued else {}
-        except ForeignFileError as error:
+        except DiscardError as error:
             return dict.fromkeys(queued, error)
-        return {position: _describe_fault(*fault) for position, fault in faults.items()}
+        return {position: _decode_fault(fault) for position, fault in faults.items()}
 
     def _request(self, *message: object) -> Any:
         try:
@@ -184,7 +187,7 @@ class ViewedCalls:
                 _launcher.send_message(self._channel, message)
                 return _launcher.receive_message(self._channel)[0]
         except OSError:
-            raise ForeignFileError("lost its view") from None
+            raise DiscardError(Discard(DiscardReason.SERVING, "lost its view")) from None
 
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
         if event not in _WATCHED:
@@ -200,15 +203,13 @@ class ViewedCalls:
             if (depth := _count_tolerant_frames()) and not isinstance(arguments[0], int):
                 self._shared_folders.setdefault(os.path.abspath(os.fsdecode(arguments[0])), depth)
         elif event == PROGRAM_FILE or (arguments in SHARED_STATE and _is_sent_by_caller()):
-            self._refusal = f"shares {arguments[0]} with its caller" if event == PROGRAM_FILE else SHARES
-            raise ForeignFileError(self._refusal)
+            mapped = Discard(DiscardReason.SPECIAL, f"shares {arguments[0]} with its caller")
+            self._refusal = mapped if event == PROGRAM_FILE else SHARES
+            raise DiscardError(self._refusal)
 
 
-def _describe_fault(kind: int, detail: str, is_of_sharing: bool) -> ForeignFileError:
-    kinds = _observations.ViewFaultKind
-    errors = {kinds.CHANGED: OutdatedForeignFileError, kinds.UNSUPPORTED: UnviewableForeignFileError}
-    error = SoftwareForeignFileError if is_of_sharing else errors.get(kind, ForeignFileError)
-    return error(f"{NEEDS_HOME}, since it {detail}")
+def _decode_fault(encoded: bytes) -> DiscardError:
+    return DiscardError(msgspec.msgpack.decode(encoded, type=Discard))
 
 
 @lru_cache(256)

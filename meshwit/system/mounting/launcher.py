@@ -333,6 +333,11 @@ def install_filter(kinds: int) -> int:
     return _call("syscall", ctypes.c_long(_SECCOMP[system.machine][0]), set_filter, flags, program)
 
 
+def sync_mount(descriptor: int) -> None:
+    """Write out the buffered changes of the mount that has this file. Raises OSError."""
+    _call("syncfs", descriptor)
+
+
 def forgo_privileges() -> None:
     """Keep this thread and all that it starts from gaining privileges. An ordinary user needs that for a filter."""
     _call("prctl", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)

@@ -66,7 +66,7 @@ _file_locks = lazy_module("meshwit.system.mounting.file_locks")  # it exists onl
 
 LOCKED_S: Final = 0.3
 """An attempt is repeated in place if a file stays locked this long. Another job's commit should take less."""
-_WRITES: Final = FileAction.PUT, FileAction.APPEND
+_WRITES: Final = FileAction.PUT, FileAction.REWRITE, FileAction.APPEND
 _JUNCTION_BIT: Final = 0x20000000
 
 
@@ -232,11 +232,12 @@ class Destination:
     def _exclude_lock_holders(self, attempt: Attempt) -> contextlib.ExitStack:
         """Keep other programs from locking what an attempt has opened. Raises BlockingIOError if one holds a lock.
 
-        A lock in a view does not meet those of other programs, so the attempt must count while they hold none.
+        Until it connects, its locks do not meet those of other programs, so it must count while they hold none.
         """
-        if SYSTEM.name != "linux" or attempt.observations is None or not attempt.can_repeat:
+        if SYSTEM.name != "linux" or attempt.observations is None or not attempt.can_repeat or attempt.has_connected:
             return contextlib.ExitStack()
         paths = attempt.observations.list_lockable(attempt.changes)
+        paths = [path for path in paths if attempt.observations.shorten(path) not in attempt.locked]
         paths = list(filter(attempt.kinds.is_data, paths)) if attempt.kinds else paths
         changing = {
             attempt.observations.lengthen(path) for path, change in attempt.changes.items() if not change.is_empty_file

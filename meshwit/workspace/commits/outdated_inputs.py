@@ -67,6 +67,8 @@ def check_inputs(attempt: Attempt, job_changes: JobChanges) -> OutdatedInputs:
     found = find_outdated(observed, changes, attempt.known, CurrentFiles(find_version, _list_names))
     if not found:
         return OutdatedInputs([], [])
+    if attempt.has_connected:  # its stale reads count
+        return OutdatedInputs([], [used for used, _ in found])
     written = changes.keys() - attempt.tool_state
     written |= {changes[path].same_as for path in written}
     above = {parent for path in written for parent in parents(path)}

@@ -134,8 +134,10 @@ class TransactionPlan:
             self.conflicts.append(
                 f"{display_path(path)} {cause}; its version is saved as {display_path(os.fsencode(name))}"
             )
-        elif action is FileAction.PUT and now.kind is not EntryKind.ABSENT:
+        elif action in (FileAction.PUT, FileAction.REWRITE) and now.kind is not EntryKind.ABSENT:
             target = self._current[path].listed_as or path
+            if action is FileAction.REWRITE:
+                self.transaction.rewritten.add(target)
             self._keep(target, is_replaced=now.kind is EntryKind.FILE, now=now)
         self._spares[path] = self.transaction.locate_staged(target) or self._name_staged(path)
         self.staged.append(StagedFile(target, self._spares[path], change, now, action is FileAction.APPEND))

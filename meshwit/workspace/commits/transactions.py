@@ -110,6 +110,7 @@ class Transaction(msgspec.Struct, omit_defaults=True):
         staged_folders: the spare name of each new folder that is placed whole, with all new contents below it.
         is_in_place: it was recorded afterwards, for a run that has made the changes itself.
         lost: a file that this run has removed or replaced, and that was not saved.
+        rewritten: replaced files that keep their inodes. They are copied to their spare names, and then overwritten.
     """
 
     at_ns: int
@@ -126,6 +127,7 @@ class Transaction(msgspec.Struct, omit_defaults=True):
     staged_folders: dict[bytes, bytes] = {}
     is_in_place: bool = False
     lost: bytes = b""
+    rewritten: set[bytes] = set()
 
     @property
     def only_adds(self) -> bool:
@@ -220,7 +222,10 @@ class TransactionSteps:
         """Perform the first phase, which gives a spare name to each file that is replaced, deleted or moved."""
         for step in self._transaction.taken:
             file, spare = self._file(step.path), self._file(step.spare)
-            if step.is_replaced:  # readers find the old file until the new one is there
+            if step.path in self._transaction.rewritten:
+                _copy_whole(file, spare)
+                self._linked.add(step.path)
+            elif step.is_replaced:  # readers find the old file until the new one is there
                 with contextlib.suppress(OSError):
                     SYSTEM.hard_link(file, spare)
                     self._linked.add(step.path)
@@ -246,7 +251,9 @@ class TransactionSteps:
             file = self._file(step.path)
             if step.path not in self._linked and self._find(step.path):
                 raise FileExistsError(errno.EEXIST, f"{display_path(step.path)} exists")
-            if step.is_rewritten and step.path in self._linked:
+            if step.path in self._transaction.rewritten:
+                _overwrite(file, self._file(step.spare))
+            elif step.is_rewritten and step.path in self._linked:
                 replace_rewritten(self._file(step.spare), file)
             else:
                 replace_when_released(self._file(step.spare), file)
@@ -341,6 +348,8 @@ class TransactionSteps:
 
     def _withdraw(self, step: Placed) -> None:
         """Move a placed file back to its spare name, unless it was never placed or has been edited since."""
+        if step.path in self._transaction.rewritten and os.path.lexists(self._file(step.spare)):
+            self._clear_for_copy(step.path)
         if os.path.lexists(spare := self._file(step.spare)) or (status := self._find(step.path)) is None:
             return
         if step.path in self._kept and not os.path.lexists(self._file(self._kept[step.path])):
@@ -349,6 +358,20 @@ class TransactionSteps:
             replace_when_released(self._file(step.path), spare)
         else:
             self._note_changed(step.path)
+
+    def _clear_for_copy(self, path: bytes) -> None:
+        """Reverse a rewrite that has not ended, as far as `untake` does not.
+
+        A half-written file cannot be told from one that was edited afterwards, so it is kept under another name.
+        """
+        file, spare = self._file(path), self._file(self._kept[path])
+        if (kept := status_of(spare)) is None or (status := status_of(file)) is None:
+            return
+        if (status.st_size, status.st_mtime_ns) == (kept.st_size, kept.st_mtime_ns):
+            spare.unlink()
+        else:
+            file.rename(other := next(free_names(file, "interrupted")))
+            self._notes[path] = f"{display_path(path)} may have been half-written, and is kept as {other.name}"
 
     def _rename_back(self, step: Placed) -> None:
         file, source = self._file(step.path), self._file(step.spare)
@@ -427,6 +450,29 @@ class TransactionSteps:
 
     def _file(self, path: bytes) -> Path:
         return locate(self._folder, path)
+
+
+def _copy_whole(file: Path, copy: Path) -> None:
+    """Copy a file durably, so that the copy has its name only when it is complete."""
+    partial = copy.with_name(f"{copy.name}.part")
+    try:
+        shutil.copy2(file, partial)
+        sync_paths([partial])
+        partial.replace(copy)
+    finally:
+        partial.unlink(missing_ok=True)
+    sync_paths([copy.parent])
+
+
+def _overwrite(file: Path, staged: Path) -> None:
+    """Give a file the content, mode and time of a staged one, which is then removed."""
+    with staged.open("rb") as source, await_release(lambda: file.open("r+b"), file) as target:
+        shutil.copyfileobj(source, target, 1 << 20)
+        target.truncate()
+    with ignore_refusal():
+        shutil.copystat(staged, file)
+    sync_paths([file])
+    staged.unlink()
 
 
 def _open_end(file: Path) -> BinaryIO:

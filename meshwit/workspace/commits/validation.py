@@ -7,6 +7,9 @@ discarded whole, and `commits.rerun_placement` decides where it runs again.
 Independent runs must not conflict. So appends are merged, and a file that runs overwrite without reading it is kept in
 all versions. A copy does not show whether a run would have read a file that did not exist yet. The first such collision
 is therefore a conflict, and its repeat reveals how the job uses that file. A view shows all that; see `observations`.
+
+An attempt that has connected to another program cannot be repeated, and is judged as under GNU parallel. It conflicts
+only where applying it would lose another task's update.
 """
 
 import enum
@@ -14,31 +17,24 @@ import glob
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence, Set
 from fnmatch import fnmatchcase
 from functools import cached_property
-from typing import Final, NamedTuple
+from typing import NamedTuple
+
+import msgspec
 
 from meshwit.attempts.causes import Discard, DiscardReason
+from meshwit.attempts.verdicts import Verdict, judge
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, CopyFindings, Entries, EntryKind, PathEntry
-from meshwit.workspace.observations import KnownUses, TaskObservations, ViewFault, ViewFaultKind
+from meshwit.workspace.observations import KnownUses, TaskObservations, ViewFault
 from meshwit.workspace.path_kinds import PathKinds, is_setting
 from meshwit.workspace.paths import display_path, is_bytecode, link_destination, parents
-
-_OF_FAULTS: Final = {
-    ViewFaultKind.SERVING: DiscardReason.SERVING,
-    ViewFaultKind.CHANGED: DiscardReason.CONFLICT,
-    ViewFaultKind.PRIVATE: DiscardReason.PRIVATE,
-    ViewFaultKind.UNSUPPORTED: DiscardReason.NO_VIEW,
-    ViewFaultKind.SPECIAL: DiscardReason.SPECIAL,
-    ViewFaultKind.SERVICE: DiscardReason.SERVICE,
-    ViewFaultKind.MEMORY: DiscardReason.MEMORY,
-    ViewFaultKind.RECALLED: DiscardReason.RECALLED,
-    ViewFaultKind.PROCESSOR: DiscardReason.PROCESSOR,
-}
 
 
 class FileAction(enum.Enum):
     """What is done with one change. Changes without an action are already in effect, or are dropped."""
 
     PUT = enum.auto()
+    REWRITE = enum.auto()
+    """Like `PUT`, but the file keeps its inode, and with it its locks, its other names and its open descriptors."""
     MOVE = enum.auto()
     APPEND = enum.auto()
     KEEP_BOTH = enum.auto()
@@ -76,6 +72,8 @@ class Attempt(NamedTuple):
         kinds: None if all its changes count as data.
         tool_state: those of its changes that it can do without; `Destination` fills this in.
         accepts_edits_after_ns: edits after this time to files that it only read do not discard it. None accepts none.
+        has_connected: it has connected to another program.
+        locked: the files whose real locks are held for it.
     """
 
     changes: Entries
@@ -99,6 +97,8 @@ class Attempt(NamedTuple):
     kinds: PathKinds | None = None
     tool_state: Set[bytes] = frozenset()
     accepts_edits_after_ns: int | None = None
+    has_connected: bool = False
+    locked: Container[bytes] = ()
 
     @classmethod
     def in_view(cls, changes: Entries, observed: TaskObservations) -> Attempt:
@@ -106,9 +106,15 @@ class Attempt(NamedTuple):
         read = [path for path in changes if observed.was_read(path)]
         unread = changes.keys() - read
         seen = observed.describe_seen({part for path in changes for part in (*parents(path), path)})
-        return cls(
-            changes, seen, CopyFindings(read=read), append_only=unread, overwritten=unread, observations=observed
-        )
+        attempt = cls(changes, seen, CopyFindings(read=read), append_only=unread, overwritten=unread)
+        return attempt._replace(observations=observed, has_connected=observed.has_connected)
+
+    def as_remains(self) -> Attempt:
+        """Return the attempt that only adds this one's files to the folder, whatever was found wrong with it."""
+        observed = self.observations and msgspec.structs.replace(self.observations, fault=None, omitted={})
+        changes = {path: change for path, change in self.changes.items() if path not in self.missed}
+        findings = CopyFindings(read=self.findings.read)
+        return self._replace(changes=changes, findings=findings, missed=(), is_finished=False, observations=observed)
 
     @property
     def can_repeat(self) -> bool:
@@ -165,8 +171,7 @@ def check_findings(attempt: Attempt) -> Discard | None:
     """The part of `validate` that does not depend on the folder."""
     findings = attempt.findings
     if (observed := attempt.observations) and (fault := observed.fault or _find_omitted_data(attempt, observed)):
-        reason = DiscardReason.SOFTWARE if fault.is_of_sharing else _OF_FAULTS[fault.kind]
-        return Discard(reason, fault.detail, [observed.shorten(fault.path)] if fault.path else ())
+        return fault.as_discard()._replace(paths=[observed.shorten(fault.path)] if fault.path else ())
     if findings.was_cleaned:
         return Discard(DiscardReason.CLEANED, findings.special)
     if findings.programs:
@@ -183,17 +188,21 @@ def check_findings(attempt: Attempt) -> Discard | None:
         return Discard(DiscardReason.UNSENT, detail, attempt.missed)
     if findings.misspelled:
         return Discard(DiscardReason.SPELLING, findings.misspelled)
-    if findings.unused is not None and not findings.special:
-        return Discard(DiscardReason.SPELLING, f"may have taken {display_path(findings.unused or b'.')} for text")
     if findings.special:
         return Discard(DiscardReason.SPECIAL, findings.special)
+    doubt = _find_doubt(attempt)
+    return None if judge(doubt, has_connected=attempt.has_connected) is Verdict.COUNTS else doubt
+
+
+def _find_doubt(attempt: Attempt) -> Discard | None:
+    if (unused := attempt.findings.unused) is not None:
+        return Discard(DiscardReason.SPELLING, f"may have taken {display_path(unused or b'.')} for text", is_doubt=True)
     if attempt.checks_deletions and attempt.is_finished and (lost := find_unexplained_deletion(attempt)):
-        return Discard(
-            DiscardReason.DELETION, f"deleted {display_path(lost)} and left no file of a similar name", [lost]
-        )
+        detail = f"deleted {display_path(lost)} and left no file of a similar name"
+        return Discard(DiscardReason.DELETION, detail, [lost], is_doubt=True)
     if attempt.swept and attempt.checks_swept and attempt.is_finished:
         detail = f"deleted {display_path(attempt.swept[0])} without naming it, unless a cleaner did"
-        return Discard(DiscardReason.CLEANED, detail, attempt.swept[:1])
+        return Discard(DiscardReason.CLEANED, detail, attempt.swept[:1], is_doubt=True)
     return None
 
 
@@ -280,7 +289,8 @@ class _Validation:
             return error.discard
         # Before content is destroyed, the inputs must be current too. Two runs that each delete a file because the
         # other one's file exists would otherwise delete both.
-        if self._attempt.can_repeat and any(self._removes_content(path, action) for path, action in actions.items()):
+        checks_inputs = self._attempt.can_repeat and not self._attempt.has_connected
+        if checks_inputs and any(self._removes_content(path, action) for path, action in actions.items()):
             inputs = (path for path in self._read or () if path in self._current and path not in self._attempt.changes)
             self._conflicts += [
                 path for path in inputs if not (self._is_unchanged(path) or self._current[path].may_differ)
@@ -358,7 +368,8 @@ class _Validation:
         # A move removes its own source. An unfinished run may not have written the file that replaces this one.
         if path in self._sources or not self._attempt.is_finished:
             return None
-        if self._seen_entry(path).kind is EntryKind.FOLDER and self._current_entry(path).kind is EntryKind.ABSENT:
+        may_be_gone = self._seen_entry(path).kind is EntryKind.FOLDER or self._attempt.has_connected
+        if may_be_gone and self._current_entry(path).kind is EntryKind.ABSENT:
             return None
         if not self._is_unchanged(path):
             return self._conflict(path, None)
@@ -380,12 +391,14 @@ class _Validation:
             return None
         if self._is_unchanged(path) or (self._is_unread(path) and self._current_entry(path).kind is EntryKind.FILE):
             return FileAction.SET_ATTRIBUTES
-        return self._conflict(path, None)
+        return None if self._attempt.has_connected else self._conflict(path, None)
 
     def _decide_append(self, path: bytes) -> FileAction | None:
         seen, now = self._seen_entry(path), self._current_entry(path)
         if self._is_unchanged(path):
             return FileAction.PUT if now.kind is EntryKind.ABSENT else FileAction.APPEND
+        if self._attempt.has_connected and now.kind in (EntryKind.FILE, EntryKind.ABSENT):
+            return FileAction.APPEND if now.kind is EntryKind.FILE else FileAction.PUT
         if now.kind is EntryKind.FILE:
             is_read = self._read is not None and path in self._read
             if path in self._attempt.append_only and path in self._attempt.seen and not is_read:
@@ -405,8 +418,14 @@ class _Validation:
             return FileAction.PUT
         if change.source == path and change.is_empty_file and now.kind is EntryKind.FILE and not now.size:
             return FileAction.SET_ATTRIBUTES  # a lock file must keep its inode
-        if self._is_shared_setting(path):
+        is_newer_link = attempt.has_connected and change.kind is now.kind is EntryKind.LINK
+        if self._is_shared_setting(path) or is_newer_link:
             return None if current.has_result else FileAction.PUT
+        is_in_use = attempt.has_connected and (current.has_other_names or current.is_being_written)
+        is_rewritten = change.kind is now.kind is EntryKind.FILE and change.source in (path, b"") and not change.same_as
+        if is_rewritten and (path in attempt.locked or (is_in_use and change.source)) and attempt.is_finished:
+            if self._is_unchanged(path) or not self._may_have_read(path):
+                return FileAction.REWRITE
         if self._is_unchanged(path):
             # Independent runs that write to one name would lose all results but the last, so both versions are kept.
             is_rival = is_overwrite and current.is_from_job and not self._follows_other_runs
@@ -422,9 +441,16 @@ class _Validation:
         # Equal content settles a conflict only for an empty file: two runs that each add 1 to a count agree too.
         elif current.has_result and not now.size:
             return None
-        elif not is_overwrite and self._attempt.can_repeat:
+        elif not is_overwrite and attempt.can_repeat and (not attempt.has_connected or self._may_have_read(path)):
             return self._conflict(path, None)
         return None if current.has_result else FileAction.KEEP_BOTH
+
+    def _may_have_read(self, path: bytes) -> bool:
+        """A copy does not show how a run would have used a file that did not exist yet."""
+        is_new_in_copy = self._attempt.observations is None and not self._was_file(path)
+        if self._read is None or is_new_in_copy:
+            return path not in self._attempt.overwritten
+        return path in self._read
 
     def _is_shared_setting(self, path: bytes) -> bool:
         """Whether another run has written the same setting. The last version stays, as it would in a loop."""
@@ -456,7 +482,7 @@ class _Validation:
 
     def _removes_content(self, path: bytes, action: FileAction) -> bool:
         is_data = self._current_entry(path).kind is EntryKind.FILE and path not in self._attempt.tool_state
-        return is_data and action in (FileAction.DELETE, FileAction.PUT, FileAction.MOVE)
+        return is_data and action in (FileAction.DELETE, FileAction.PUT, FileAction.REWRITE, FileAction.MOVE)
 
     def _is_unread(self, path: bytes) -> bool:
         """True if the run had content at this path, and did not look at it."""

@@ -1,4 +1,4 @@
-"""Validates and applies, on the caller's device, what a Python call has done in a view on another one."""
+"""Validates and applies, on the caller's device, what a Python call or a running task has done in a view."""
 
 import contextlib
 import itertools
@@ -20,11 +20,12 @@ from meshwit.workspace.ahead.call_changes import CallChanges
 from meshwit.workspace.ahead.relocation import move_changes, move_observations
 from meshwit.workspace.attempt_log import AttemptLog
 from meshwit.workspace.commits.destination import AppliedAttempt, Destination
-from meshwit.workspace.commits.validation import Attempt, Discard, DiscardReason
+from meshwit.workspace.commits.outdated_inputs import JobChanges, check_inputs
+from meshwit.workspace.commits.validation import Attempt, Discard, DiscardReason, describe_conflict
 from meshwit.workspace.entries import EntryKind
 from meshwit.workspace.file_view.caller_files import CallerFiles
-from meshwit.workspace.file_view.queries import CommitChanges, ViewFaultError
-from meshwit.workspace.observations import Observation, TaskObservations, ViewFault, ViewFaultKind
+from meshwit.workspace.file_view.queries import CommitChanges, CommitStage, ViewFaultError
+from meshwit.workspace.observations import KnownUses, Observation, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import PathKinds, PathRoots
 from meshwit.workspace.paths import display_path, parents, status_of
 from meshwit.workspace.transient_contents import discard_transient, restore_parts
@@ -58,7 +59,10 @@ class CallCommits:
         self._root = recorded.stand_in.root if recorded and recorded.stand_in else b""
         self._roots = roots.move_below(self._root)
         self._folder, self._log, self._lock = folder, AttemptLog(job), threading.RLock()
-        self._destination = Destination(Path(os.fsdecode(folder)), store, job, title)
+        self._destination, self._job_changes = (
+            Destination(Path(os.fsdecode(folder)), store, job, title),
+            JobChanges(Path(os.fsdecode(folder)), job),
+        )
         if has_unrecorded:
             self._destination.note_work_in_place()
 
@@ -96,10 +100,11 @@ class CallCommits:
         # A worker process lasts, so it may have looked at a file before the caller changed it and submitted this call.
         began_ns = time.time_ns() - int(query.seconds * 1e9)
         accepts_edits = query.seconds and not (query.possible_lock or any(map(kinds.is_data, query.locked)))
+        is_running = query.stage is not CommitStage.END
         with contextlib.ExitStack() as stack:
             # This can take `LOCK_S`, so it comes before the lock that all commits of the stream need.
-            obstacle = _take_locks(query, kinds, stack) if query.changes else ""
-            stack.enter_context(self._lock)
+            has_private_locks = not (is_running or query.observations.has_connected)
+            obstacle = _take_locks(query, kinds, stack) if query.changes and has_private_locks else ""
             observed = observe_now(self._folder, query.changes) if query.is_interim else query.observations
             attempt = Attempt.in_view(query.changes, observed)
             attempt = attempt._replace(
@@ -107,18 +112,36 @@ class CallCommits:
                 keeps_conflicts=query.is_interim,
                 kinds=None if query.is_interim else kinds,  # the ranks of a training wait for each other's files
                 accepts_edits_after_ns=began_ns if accepts_edits else None,
+                locked=set(map(observed.shorten, query.held)),
             )
-            outcome: AppliedAttempt | Discard
-            if has_home and obstacle:
-                outcome = Discard(DiscardReason.SPECIAL, obstacle)
-            elif self._recorded is not None:
-                outcome = self._recorded.apply(self._destination, attempt, device, None if query.has_raised else item)
+            if query.stage is CommitStage.CHECK:
+                discard = self._check(attempt)
+            elif has_home and obstacle:
+                discard = Discard(DiscardReason.SPECIAL, obstacle)
             else:
-                outcome = self._destination.apply(attempt, device)
-        self._log.add(item, device, attempt, outcome if isinstance(outcome, Discard) else None)
-        if isinstance(outcome, Discard):
-            is_conflict = outcome.reason is DiscardReason.CONFLICT
-            raise ViewFaultError(ViewFaultKind.CHANGED if is_conflict else ViewFaultKind.SPECIAL, outcome.detail)
+                stack.enter_context(self._lock)
+                discard = self._apply(attempt, device, None if query.has_raised or is_running else item)
+        if not is_running or (discard and not query.journal):  # a command's settlement logs it
+            self._log.add(item, device, attempt, discard)
+        if discard:
+            raise ViewFaultError.of(discard)
+
+    def _check(self, attempt: Attempt) -> Discard | None:
+        # Whichever task comes first makes a folder, and a repeat would append the same.
+        known = KnownUses(appended=attempt.changes, filled=attempt.changes)
+        conflicts, _ = check_inputs(attempt._replace(known=known), self._job_changes)
+        return describe_conflict(conflicts) if conflicts else None
+
+    def _apply(self, attempt: Attempt, device: str, item: int | None) -> Discard | None:
+        if self._recorded is None:
+            outcome = self._destination.apply(attempt, device)
+        else:
+            outcome = self._recorded.apply(self._destination, attempt, device, item)
+        if isinstance(outcome, AppliedAttempt):
+            return None
+        if attempt.has_connected and attempt.is_finished:  # nothing will write its files again
+            self._apply(attempt.as_remains(), device, None)
+        return outcome
 
 
 def _move_below(query: CommitChanges, root: bytes) -> CommitChanges:
@@ -128,6 +151,7 @@ def _move_below(query: CommitChanges, root: bytes) -> CommitChanges:
         observations=move_observations(query.observations, root),
         locked=[root + path for path in query.locked],
         patched=[root + path for path in query.patched],
+        held=[root + path for path in query.held],
     )
 
 

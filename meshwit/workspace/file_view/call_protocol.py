@@ -8,7 +8,11 @@ from meshwit.workspace.file_view.availability import CallerView, ViewAccess
 from meshwit.workspace.path_stamps import CallInput
 
 CHANNEL_VARIABLE: Final = "MESHWIT_VIEW_CHANNEL"
-"""Two descriptors: a socket to the server, and a byte that it sets when the running call needs validation."""
+"""Two descriptors: a socket to the server, and a byte in which it sets the following bits."""
+NEEDS_COMMIT: Final = 1
+"""The running call must be validated."""
+HOLDS_SOCKET: Final = 2
+"""The process may still have a connection, so that its next call must be checked before it starts."""
 TEMPLATE: Final = "template"
 """The first argument with which `worker_main` becomes a template."""
 TRACED_CALLS: Final = 4
@@ -73,6 +77,8 @@ class CallEnd(NamedTuple):
         began: by the monotonic clock, which all processes share.
         searched: the folders that Python code has listed other than to import.
         position: its place in the `SlotBatch`.
+        result: see `RunningTask.encode_result`.
+        has_connected: as far as the process has noticed.
     """
 
     has_raised: bool
@@ -83,6 +89,8 @@ class CallEnd(NamedTuple):
     began: float
     searched: list[bytes]
     position: int
+    result: bytes
+    has_connected: bool
 
 
 class CallReport(msgspec.Struct, omit_defaults=True):

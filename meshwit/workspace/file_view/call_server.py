@@ -3,15 +3,16 @@
 The process that the pool has started is a launcher at first. This one stays outside, to serve the view until it is
 unmounted, and to obey `pycall.worker.viewed_calls` or the template:
 
-    ("begin", folder, job)                              -> ("begun",)
+    ("begin", folder, job)                              -> ("begun", whether the view notices connections)
+    ("connect",)                                        -> ("checked", whether the call may run); see `HOLDS_SOCKET`
     ("write-through", whether)                          -> ("switched",)
     ("list-read",)                                      -> ("read", the files that the call has read so far)
     ("report", an encoded CallReport)                   -> ("reported",)
-    ("discard",)                                        -> ("discarded", the `_outline` of a fault or None)
-    ("finish", CallEnd as a tuple)                      -> ("finished", the `_outline` of a fault or None, CallStamps,
-                                                            whether the call waits in the `CommitQueue`)
+    ("discard",)                                        -> ("discarded", the `Discard.detail` of a fault or None)
+    ("finish", CallEnd as a tuple)                      -> ("finished", an encoded fault or None, CallStamps, whether
+                                                            the call waits in the `CommitQueue`, whether it connected)
     ("batch", the words of its calls by position)       -> ("noted",)
-    ("commit",)                                         -> ("committed", the `_outline` of each fault by position)
+    ("commit",)                                         -> ("committed", each encoded fault by position)
 """
 
 import contextlib
@@ -47,6 +48,8 @@ from meshwit.workspace.file_view.batches.slot_batch import SINGLE_AFTER_CONFLICT
 from meshwit.workspace.file_view.batches.task_words import Words
 from meshwit.workspace.file_view.call_protocol import (
     CHANNEL_VARIABLE,
+    HOLDS_SOCKET,
+    NEEDS_COMMIT,
     TEMPLATE,
     TRACED_CALLS,
     CallEnd,
@@ -54,6 +57,7 @@ from meshwit.workspace.file_view.call_protocol import (
     ViewOrder,
 )
 from meshwit.workspace.file_view.caller_files import CallerFiles, FileSource
+from meshwit.workspace.file_view.connections.route import CallerRoute
 from meshwit.workspace.file_view.live.publisher import LiveRoute
 from meshwit.workspace.file_view.mounted_view import MountedView, TaskOutcome, ViewShape, find_exempt, find_libraries
 from meshwit.workspace.file_view.named_maps.viewed_stamps import ViewedStamps
@@ -118,14 +122,15 @@ class _CallServer:
             live = LivePaths(python.live_paths)
             send, report = partial(self._link.send_live, live, worker), partial(self._link.report_partial, live, worker)
             self.view.live.route = LiveRoute(live, self._store, send, report_partial=report)
-        if python.traces_inputs:
-            self.view.on_connect = self._note_server
         # A process can have only one interceptor, and the forks of a template need theirs.
         if not (python.is_training or python.is_template):
-            # On the caller's device, every service is the right one, and connections are only noted. A call that uses
-            # its shared memory must leave the view there too, since the view would not see what it reads.
-            self.view.intercept_calls((lambda _: None) if python.is_home else self._link.ask)
+            self.view.intercept_calls(worker)
+            # A call that uses the shared memory of the caller's device must leave the view there too, since the view
+            # would not see what it reads.
             self.view.guard_shared_memory()
+        if (guard := self.view.guard) is not None:
+            guard.route = CallerRoute(self._link, self._store, worker, is_remote=not python.is_home)
+            guard.route.before_commit, guard.on_connect = self._queue.commit, self._note_server
         self.view.on_use = self._raise_flag
         self._raise_flag()
 
@@ -134,12 +139,23 @@ class _CallServer:
 
     def _raise_flag(self) -> None:
         """Have the running call validated. The worker process reads this byte, so other calls save a round trip."""
-        self._flag[0] = 1
+        self._flag[0] |= NEEDS_COMMIT
 
     def _note_server(self, host: str) -> None:
-        if len(self._servers) < _SERVERS_MAX:
+        if host and self._python.traces_inputs and len(self._servers) < _SERVERS_MAX:
             self._servers.add(host)
+        self._flag[0] = NEEDS_COMMIT | HOLDS_SOCKET
+
+    def _check_held_socket(self) -> bool:
+        """Before a call: let it count as connected if its process still has a connection. Returns whether it may run."""
+        guard = self.view.guard
+        assert guard is not None
+        guard.disown()
+        if not guard.holds_connection():
+            self._flag[0] &= ~HOLDS_SOCKET
+            return True
         self._raise_flag()
+        return guard.check()
 
     def handle_command(self, message: tuple[Any, ...]) -> tuple[Any, ...]:
         match message:
@@ -150,7 +166,9 @@ class _CallServer:
                     self.view.begin(folder, job, self._roots)
                 except ViewFaultError as error:
                     self.view.fail(error.fault)
-                return ("begun",)
+                return "begun", self.view.guard is not None
+            case ("connect",):
+                return "checked", self._check_held_socket()
             case ("write-through", bool(writes_through)):
                 self.view.set_write_through(writes_through=writes_through)
                 return ("switched",)
@@ -161,7 +179,7 @@ class _CallServer:
                 return "read", self.view.list_read()
             case ("discard",):
                 fault = self._discard()
-                return "discarded", fault and _outline(fault)
+                return "discarded", fault and fault.detail
             case ("batch", dict(words)):
                 self._begin_batch(words)
                 return ("noted",)
@@ -169,11 +187,14 @@ class _CallServer:
                 faults = self._queue.take_faults()
                 for discarded in faults.values():
                     self._note_discard(discarded)
-                return "committed", {position: _outline(fault) for position, fault in faults.items()}
-        fault, stamps, is_queued = self._finish(CallEnd(*message[1]))
+                return "committed", {position: _encode_fault(fault) for position, fault in faults.items()}
+        end = CallEnd(*message[1])
+        if self.view.guard is not None:
+            end = end._replace(has_connected=self.view.guard.has_connected)
+        fault, stamps, is_queued = self._finish(end)
         if fault:
             self._note_discard(fault)
-        return "finished", fault and _outline(fault), stamps, is_queued
+        return "finished", fault and _encode_fault(fault), stamps, is_queued, end.has_connected
 
     def _begin_batch(self, words: dict[int, Words]) -> None:
         if self._remote is not None:
@@ -209,18 +230,21 @@ class _CallServer:
         if self.view.live:
             self.view.live.finish(has_succeeded=not (end.has_raised or end.is_abandoned), has_processes=True)
         # This precedes `finish`, which raises the flag again if the next call inherits open files.
-        self._flag[0] = 0
+        self._flag[0] &= ~NEEDS_COMMIT
+        if end.has_connected:  # nothing repeats it
+            end = end._replace(has_raised=end.has_raised or end.is_abandoned, is_abandoned=False)
         # The changes of a named map may be logged for delivery, which needs persistent blobs.
         is_transient = self._may_group and not self._python.traces_inputs
         packer = (TransientPacker if is_transient else ContentPacker)(self._store)
         outcome = self.view.finish(packer, has_processes=True)
         changes, observed = outcome.changes, outcome.observations
+        observed.has_connected = end.has_connected
         self._calls += 1
         if isinstance(self._source, TracedFiles):
             self._source.is_tracing = self._calls < TRACED_CALLS
         if self._calls <= REPORTED_CALLS:
             send_quietly(self._link, ReportReads(outcome.read_blocks))
-        if observed.fault or (changes and end.is_abandoned):
+        if (observed.fault and not end.has_connected) or (changes and end.is_abandoned):
             discard_transient(changes, self._store)
             detail = f"wrote {display_path(min(changes, default=b''))}, and then failed"
             return observed.fault or ViewFault(ViewFaultKind.SPECIAL, detail), b"", False
@@ -245,6 +269,7 @@ class _CallServer:
             possible_lock=next(lock_names, b""),
             seconds=0.0 if outcome.has_open_data else time.monotonic() - began,
             parts=list_parts(changes),
+            result=end.result if changes else b"",
         )
         if self._remote is not None and self._is_in_batch:
             with self.view.pause_requests():
@@ -270,7 +295,7 @@ class _CallServer:
         if self._stamps is None:
             return b""
         stamps = self._stamps.describe(outcome, end.searched)
-        stamps.servers = sorted(self._servers) if self.view.intercepts_calls else None
+        stamps.servers = sorted(self._servers) if self.view.guard else None
         return msgspec.msgpack.encode(stamps)
 
     def _publish(self, collect: Callable[[ContentPacker], Entries]) -> None:
@@ -278,8 +303,8 @@ class _CallServer:
             self._link.ask(CommitChanges(changes, TaskObservations(), self._worker, is_interim=True))
 
 
-def _outline(fault: ViewFault) -> tuple[int, str, bool]:
-    return int(fault.kind), fault.detail, fault.is_of_sharing
+def _encode_fault(fault: ViewFault) -> bytes:
+    return msgspec.msgpack.encode(fault.as_discard())
 
 
 def _choose_source(python: ViewedPython, link: PeerLink) -> FileSource:

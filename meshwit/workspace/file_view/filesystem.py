@@ -7,6 +7,7 @@ import stat
 import sys
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -36,6 +37,7 @@ from meshwit.workspace.observations import (
     MAY_READ,
     MAY_WRITE,
     Dependence,
+    FileStatus,
     ViewFaultKind,
 )
 from meshwit.workspace.path_kinds import PathKind
@@ -56,6 +58,21 @@ class _FolderHandle:
     def __init__(self, node: ViewNode) -> None:
         self.node = node
         self.records: list[bytes] = []
+
+
+@dataclass
+class Renewal:
+    """Turns the next truncation by a thread of the view's server into a change of version; see `TaskSyncs.renew`.
+
+    Attributes:
+        node, has_changed: the file that it has reached, and whether that had another version.
+    """
+
+    thread: int
+    path: bytes
+    status: FileStatus
+    node: ViewNode | None = None
+    has_changed: bool = False
 
 
 class ViewFilesystem:
@@ -84,6 +101,7 @@ class ViewFilesystem:
         self.entry_s: int | None = None
         self.cached_names: dict[tuple[ViewNode, bytes], ViewNode] = {}
         self.opened: dict[ViewNode, None] = {}
+        self.renewal: Renewal | None = None
         self._layer, self._disk, self._reserved, self._on_complete = layer, disk, reserved, on_complete
         self._nodes = {ROOT_NODE: layer.root}
         self._files: dict[int, _FileHandle] = {}
@@ -192,6 +210,7 @@ class ViewFilesystem:
         if found.is_system or (found.origin and found.status is None):
             raise ViewFaultError(ViewFaultKind.SPECIAL, f"made a hard link to {display_path(found.origin)}")
         self._depend_on_absence(parent, name)
+        self._layer.record.exclusive_names.add(join_path(self._layer.locate(parent), name))
         self._layer.depend(found, Dependence.STATUS)
         self._layer.own(found)
         if found.content:
@@ -325,6 +344,12 @@ class ViewFilesystem:
     def change(self, node: int, mode: int | None, size: int | None, modified_ns: int | None) -> NodeAttributes:
         """See `FuseFilesystem`."""
         found = self._nodes[node]
+        if (renewal := self.renewal) is not None and renewal.thread == self.thread:
+            renewal.node = found
+            renewal.has_changed = found.status is None or found.status.version != renewal.status.version
+            found.size = renewal.status.size
+            self._layer.rebase(found, renewal.path, renewal.status)
+            return self._describe(found, is_watched=True)
         if found.is_retired and (size, mode) != (None, None):
             raise refuse(errno.ESTALE)
         if size is not None:
@@ -396,6 +421,7 @@ class ViewFilesystem:
         node = self._make(parent, name, mode)
         if flags & os.O_EXCL:
             self._depend_on_absence(parent, name)
+            self._layer.record.exclusive_names.add(self._layer.locate(node))
             flags |= os.O_TRUNC  # the file is known to be new, so its writes are not appends to be merged
         return self._enter(parent, name, node), self._add_handle(node, flags)
 

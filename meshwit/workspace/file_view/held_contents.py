@@ -11,27 +11,34 @@ from typing import TYPE_CHECKING, Final
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.workspace.file_view.caller_files import FileSource
-from meshwit.workspace.file_view.queries import FolderNames
-from meshwit.workspace.observations import FileStatus
+from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
+from meshwit.workspace.observations import FileStatus, ViewFaultKind
 
 HELD_BYTES_MAX: Final = 128 * 10**6
 """The limit for one view. A file of tool state that does not fit causes a repeat if it changes in mid-read."""
 _CHUNK_BYTES: Final = 4 << 20
+_READS_MAX: Final = 200
+"""A read succeeds only if its file rests for a tick of the clock, and many tasks may be appending to it."""
 
 
 class HeldContents:
-    """A `FileSource` in front of another one."""
+    """A `FileSource` in front of another one.
+
+    Attributes:
+        follows_changes: a file that is changed in place, as by an append, is read as it is now. An ordinary program
+            would do the same, and a task that has connected cannot be repeated instead.
+    """
 
     def __init__(self, source: FileSource) -> None:
         self._source = source
         self._held: dict[tuple[bytes, tuple[int, ...]], bytes] = {}
-        self.room = HELD_BYTES_MAX
+        self.room, self.follows_changes = HELD_BYTES_MAX, False
 
     def hold(self, path: bytes, status: FileStatus, size: int) -> None:
         """Fetch the first bytes of a version, if there is room. Raises as `read`."""
         if len(self._held.get((path, status.version), b"")) < size <= self.room:
             offsets = range(0, size, _CHUNK_BYTES)
-            data = b"".join(self._source.read(path, status, at, min(_CHUNK_BYTES, size - at)) for at in offsets)
+            data = b"".join(self._read_current(path, status, at, min(_CHUNK_BYTES, size - at)) for at in offsets)
             self.release(path, status)
             self._held[path, status.version] = data
             self.room -= len(data)
@@ -49,10 +56,24 @@ class HeldContents:
         """See `FileSource`."""
         if len(data := self._held.get((path, status.version), b"")) >= offset + size:
             return data[offset : offset + size]
+        return self._read_current(path, status, offset, size)
+
+    def _read_current(self, path: bytes, status: FileStatus, offset: int, size: int) -> bytes:
+        for _ in range(_READS_MAX if self.follows_changes else 0):
+            try:
+                return self._source.read(path, status, offset, size)
+            except ViewFaultError as error:
+                now = self._source.status(path, is_fresh=True) if error.fault.kind is ViewFaultKind.CHANGED else None
+                if now is None or (now.disk, now.inode) != (status.disk, status.inode):
+                    raise
+                status, size = now, min(size, now.size - offset)
+                if size <= 0:
+                    return b""
         return self._source.read(path, status, offset, size)
 
     def begin_task(self) -> None:
         """See `FileSource`."""
+        self.follows_changes = False
         self._source.begin_task()
 
     def forget_statuses(self) -> None:

@@ -18,13 +18,15 @@ from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import SHARED_MEMORY, SYSTEM_FOLDERS, DevicePaths
 from meshwit.system.mounting.fuse import FuseConnection
 from meshwit.system.mounting.intercepted_calls import CallHandlers, answer_calls
+from meshwit.system.mounting.launcher import CHANGES, CONNECTIONS
 from meshwit.system.mounting.launcher_client import LauncherLink
-from meshwit.system.mounting.local_services import TcpServer, find_listener
 from meshwit.system.mounting.request_log import log_requests
 from meshwit.system.mounting.waiting_threads import INSPECTABLE_MINOR
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.entries import ContentPacker, Entries, describe_changes
 from meshwit.workspace.file_view.caller_files import FileSource
+from meshwit.workspace.file_view.connections.guard import ConnectionGuard
+from meshwit.workspace.file_view.connections.syncs import ViewParts
 from meshwit.workspace.file_view.filesystem import ViewFilesystem
 from meshwit.workspace.file_view.held_contents import HeldContents
 from meshwit.workspace.file_view.layer_changes import collect_changes
@@ -32,7 +34,7 @@ from meshwit.workspace.file_view.live.filesystem import LiveFilesystem
 from meshwit.workspace.file_view.live.publisher import LivePublisher
 from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, PrivateMemory, describe_memory_use
-from meshwit.workspace.file_view.queries import CheckPort, FileBlocks, SharingFaultError, ViewFaultError, join_path
+from meshwit.workspace.file_view.queries import FileBlocks, SharingFaultError, ViewFaultError, join_path
 from meshwit.workspace.file_view.read_tracking import TaskRecord
 from meshwit.workspace.file_view.software.link import NoSharingError, SoftwareLink
 from meshwit.workspace.file_view.software.messages import SOFTWARE_CURRENT_S, SoftwareShape, TaskNotice
@@ -120,9 +122,8 @@ class MountedView:
         private: a folder for the files of tasks.
         live: sends the live files of tasks, if the shape allows them.
         on_use: called when a task first needs validation.
-        on_fault: called when an attempt no longer counts.
-        on_connect: called with the address of each TCP connection, if the view `intercepts_calls`.
-        intercepts_calls: `intercept_calls` has succeeded, which also lets traced programs use a debugger.
+        on_fault: called when an attempt no longer counts, unless it has connected.
+        guard: set if `intercept_calls` has succeeded, which also lets traced programs use a debugger.
     """
 
     def __init__(
@@ -138,7 +139,7 @@ class MountedView:
         self.launcher, self.shape, self.software = launcher, shape, software
         self.on_use: Callable[[], None] = lambda: None
         self.on_fault: Callable[[], None] = lambda: None
-        self.on_connect: Callable[[str], None] = lambda _: None
+        self.guard: ConnectionGuard | None = None
         self._source, self._publish = HeldContents(source), publish
         self._roots: PathRoots | None = None
         self._left_open: dict[bytes, ViewFault] = {}
@@ -147,7 +148,7 @@ class MountedView:
         self._importers: set[tuple[int, bytes]] = set()
         self._job: object = None
         self._refreshed_at = time.monotonic()
-        self._writes_through = self.intercepts_calls = self._is_closed = False
+        self._writes_through = self._is_closed = False
         self.live: LivePublisher | None = None
         self._memory: PrivateMemory | None = None
         with contextlib.ExitStack() as stack:
@@ -296,34 +297,26 @@ class MountedView:
         self._is_closed = True
         self._stack.close()
 
-    def intercept_calls(self, check: Callable[[CheckPort], object] | None) -> None:
+    def intercept_calls(self, process: int) -> None:
         """Where the kernel allows, notice the calls that make no request to the view.
 
         Args:
-            check: asked before each connection to `localhost`, and raises ViewFaultError.
+            process: the tasks' processes are this one and its descendants.
 
         Raises:
             NoSharingError: the view shares software, and would not notice files that are moved there.
         """
-
-        def is_allowed(server: TcpServer) -> bool:
-            self.on_connect(str(server.host))
-            try:
-                if check and server.is_localhost:
-                    check(CheckPort(server.port, find_listener(server.port)))
-            except ViewFaultError as error:
-                self._note_error(error)
-                return False
-            return True
-
         try:
-            notifications = self.launcher.intercept_calls(connections=bool(check), changes=bool(self.software))
+            notifications = self.launcher.intercept_calls(CONNECTIONS | (CHANGES if self.software else 0))
         except OSError as reason:
             if self.software:
                 raise NoSharingError(reason) from None
             return
+        parts = ViewParts(self._layer, self._files, self._connection, self._lock, self._expire_cached)
+        self.guard = ConnectionGuard(parts, process, self._is_outside, self._note_error)
         handlers = CallHandlers(
-            may_connect=is_allowed,
+            may_connect=self.guard.may_connect,
+            note_lock=self.guard.locks.note_call,
             release=self.launcher.release_process,
             note_move=self._check_move,
             may_write=self._may_write,
@@ -333,11 +326,28 @@ class MountedView:
         )
         arguments = notifications, handlers
         threading.Thread(target=answer_calls, args=arguments, name="meshwit-calls", daemon=True).start()
-        self.intercepts_calls = True
+
+    def _is_outside(self, path: bytes) -> bool:
+        """Whether a path leads to a folder of this device."""
+        with contextlib.suppress(ViewFaultError), self._lock:  # the program's own lookup reports it
+            return is_within(os.path.dirname(_resolve_parents(path + b"/.", self._read_link)), *self._bound)
+        return False
+
+    def _expire_cached(self, replaced: set[ViewNode]) -> None:
+        """Make the running task look up every name again."""
+        with self._lock:
+            names, self._files.cached_names = self._files.cached_names, {}
+            software, self._layer.changed_software = self._layer.changed_software, set()
+        self._expire(names, replaced, self._layer.record.observed.folder)
+        self._expire_software(software)
 
     def _note_interruption(self) -> None:
-        """Without the mount, a signal could not have made any of the intercepted changes fail."""
-        self._note_error(SharingFaultError("got a signal while it renamed, mapped or tested a file"))
+        """Without the mount, a signal could not have made any of the intercepted changes fail.
+
+        That is only a doubt, since most programs repeat such a call.
+        """
+        if not self._layer.record.observed.has_connected:
+            self._note_error(SharingFaultError("got a signal while it renamed, mapped or tested a file"))
 
     def _check_move(self, old: bytes, new: bytes) -> None:
         assert self.software is not None
@@ -441,6 +451,11 @@ class MountedView:
     def finish(self, packer: ContentPacker, *, has_processes: bool) -> TaskOutcome:
         """End a task, and show the caller's files again. If it `has_processes`, they carry over to the next one."""
         still_written = self._await_releases() if has_processes else []
+        if self.guard is not None:
+            has_connected = self.guard.has_connected
+            # A task that cannot be repeated must leave its open files as they are now.
+            self.guard.finish(has_open_files=bool(still_written))
+            still_written = [] if has_connected else still_written
         if self.software is not None:
             self.software.finish()
         left_in_memory = self._memory and self._memory.find_leftover()
@@ -452,7 +467,8 @@ class MountedView:
             if persistent_fault := self.software and self.software.fault:
                 record.fail(persistent_fault)
             try:
-                changes = {} if record.observed.fault else self._collect(packer, still_written)
+                if record.observed.has_connected or not record.observed.fault:
+                    changes = self._collect(packer, still_written)
                 record.transient = [path for path in record.transient if record.classify(path) is PathKind.DATA]
             except ViewFaultError as error:
                 record.fail(error.fault)
@@ -586,7 +602,8 @@ class MountedView:
 
     def _note_fault(self, fault: ViewFault) -> None:
         self.fail(fault)
-        self.on_fault()
+        if not self._layer.record.observed.has_connected:
+            self.on_fault()
 
 
 def _resolve_parents(path: bytes, read_link: Callable[[bytes], bytes]) -> bytes:

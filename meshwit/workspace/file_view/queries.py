@@ -6,6 +6,8 @@ from typing import Any, Final
 
 import msgspec
 
+from meshwit.attempts.causes import Discard
+from meshwit.attempts.claims import ConnectionClaim
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import PathRoots
@@ -22,6 +24,11 @@ class ViewFaultError(Exception):
     def __init__(self, kind: ViewFaultKind, detail: str, path: bytes = b"", is_of_sharing: bool = False) -> None:
         super().__init__(detail)
         self.fault = ViewFault(kind, detail, path, is_of_sharing)
+
+    @classmethod
+    def of(cls, discard: Discard) -> ViewFaultError:
+        """Return the error for a refusal by the caller's device."""
+        return ViewFaultError(*msgspec.structs.astuple(ViewFault.of(discard)))
 
 
 class SharingFaultError(ViewFaultError):
@@ -134,8 +141,18 @@ class ReportReads(msgspec.Struct, frozen=True, tag=5):
     files: list[FileBlocks]
 
 
+class CommitStage(enum.IntEnum):
+    """When a task asks for a commit."""
+
+    END = 0
+    CHECK = 1
+    """It is about to connect. Its reads are validated, and its changes are only outlined."""
+    SYNC = 2
+    """It takes or releases a real lock, or is about to connect with files that other tasks must see."""
+
+
 class CommitChanges(msgspec.Struct, frozen=True, tag=6):
-    """Asks to validate a Python call, and to apply its changes.
+    """Asks to validate a Python call, or a task that is still running, and to apply its changes.
 
     Attributes:
         process: its worker process.
@@ -148,6 +165,9 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
         seconds: how long ago the call began; 0 if it may have read older versions than it would have found then.
         append_id: see `LiveCommits.commit`.
         parts: those of its files that share transient blobs.
+        held: the files whose real locks are held for it, or are about to be.
+        journal, title: those of its job, if it is a command.
+        result: see `RunningTask.encode_result`.
     """
 
     changes: Entries
@@ -161,6 +181,11 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
     seconds: float = 0.0
     append_id: bytes = b""
     parts: BundledParts = {}
+    stage: CommitStage = CommitStage.END
+    held: list[bytes] = []
+    journal: str = ""
+    title: str = ""
+    result: bytes = b""
 
 
 class NeedBlobs(msgspec.Struct, frozen=True, tag=7):
@@ -173,7 +198,7 @@ class CheckPort(msgspec.Struct, frozen=True, tag=8):
     """Asks for a fault if a connection to this port of `localhost` must be made on the caller's device.
 
     Attributes:
-        listener: see `find_listener`, on the view's device.
+        listener: see `connections.find_listener`, on the view's device.
     """
 
     port: int
@@ -226,6 +251,31 @@ class ReportStall(msgspec.Struct, frozen=True, tag=12):
     is_startup: bool
 
 
+class ClaimTask(msgspec.Struct, frozen=True, tag=13):
+    """Asks the view's own peer to pass on the claim of a worker process. A refusal is the fault of the answer."""
+
+    process: int
+    claim: ConnectionClaim
+
+
+class LockFile(msgspec.Struct, frozen=True, tag=14):
+    """Asks for the real lock of a file. The error is EAGAIN if another program keeps it for a moment.
+
+    Attributes:
+        owner: identifies the view.
+    """
+
+    owner: bytes
+    path: bytes
+
+
+class UnlockFiles(msgspec.Struct, frozen=True, tag=15):
+    """Releases real locks; without `paths`, all of this owner."""
+
+    owner: bytes
+    paths: list[bytes] = []
+
+
 type ViewQuery = (
     DescribeCaller
     | ExaminePaths
@@ -240,6 +290,9 @@ type ViewQuery = (
     | CommitGroup
     | ReadOutput
     | ReportStall
+    | ClaimTask
+    | LockFile
+    | UnlockFiles
 )
 
 

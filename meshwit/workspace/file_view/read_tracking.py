@@ -11,14 +11,14 @@ import stat
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system import known_tools
 from meshwit.system.known_entries import KnownTools, name_tool
-from meshwit.workspace.file_view.caller_files import FileSource
+from meshwit.workspace.file_view.held_contents import HeldContents
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
 from meshwit.workspace.observations import (
     Dependence,
@@ -57,12 +57,13 @@ class TaskRecord:
         roots: see `CallerProfile`.
         has_open_data: it began with data that an earlier task had opened, and reads that without looking it up.
         still_open: all files that it found open.
+        exclusive_names: those that it has made in a way that fails if they exist.
         patched, transient, lookups_before_mkdir: see `TaskOutcome`.
     """
 
     def __init__(
         self,
-        source: FileSource,
+        source: HeldContents,
         folder: bytes,
         importers: set[tuple[int, bytes]],
         on_use: Callable[[], None],
@@ -73,6 +74,7 @@ class TaskRecord:
         self._source, self._importers, self._on_use = source, importers, on_use
         self.patched: set[bytes] = set()
         self.still_open: set[bytes] = set()
+        self.exclusive_names: set[bytes] = set()
         self.transient: list[bytes] = []
         self.lookups_before_mkdir: dict[bytes, int] = {}
         self._possible_imports: dict[int, set[bytes]] = {}
@@ -135,6 +137,26 @@ class TaskRecord:
         """Show all paths as they are now. With only one, the task could find a finished step without its output."""
         self._shown.clear()
         self._source.forget_statuses()
+
+    def note_connection(self) -> None:
+        """Note that the task has connected to another program, and so cannot be repeated."""
+        self._on_use()
+        self.observed.has_connected = self._source.follows_changes = True
+
+    def begin_anew(self, unfinished: Container[bytes]) -> None:
+        """Forget what a commit has validated, and catch up. It has left out these paths."""
+        observed = self.observed
+        observed.paths = {path: seen for path, seen in observed.paths.items() if path in unfinished}
+        observed.listings, observed.revised, observed.possible_locks = {}, set(), set()
+        self._possible_imports, self._import_names, self._absences = {}, {}, {}
+        self._lookups.clear()
+        self.patched, self.exclusive_names = set(), set()
+        self.catch_up()
+
+    def note_version(self, path: bytes, status: FileStatus) -> None:
+        """Note that the task is shown this version of a file, whatever it has seen before."""
+        self._shown[path], self.observed.paths[path] = status, Observation(status)
+        self.observed.revised.discard(path)
 
     def count_lookup(self, path: bytes) -> None:
         """Note a lookup of the kernel. One precedes the creation of a file, so a second one is a test for it."""
@@ -273,6 +295,11 @@ class TaskRecord:
             is_untested = self._absences.get(path) in (None, (thread, _read_command_name(thread)))
             if is_untested and _is_call_of(known_tools.FOLDER_MAKERS, thread):
                 self.observed.shared_folders.append(path)
+            # Any other program may have gone on if the folder had existed; see `ConnectionClaim.folders`.
+            elif any(map(known_tools.FOLDER_MAKERS.matches, _name_program(thread))) and not _is_call_of(
+                known_tools.FOLDER_MAKERS, thread
+            ):
+                self.exclusive_names.add(path)
 
     def note_append_to_empty(self, path: bytes, status: FileStatus | None, thread: int) -> None:
         """Note an append to an empty file.

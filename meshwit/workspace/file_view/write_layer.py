@@ -6,7 +6,7 @@ import os
 import stat
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Set
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -404,6 +404,35 @@ class WriteLayer:
             folder.children = {}
         self.changed_folders, self.vacated = {}, set()
         return replaced
+
+    def reset_except(self, kept: Set[ViewNode]) -> list[ViewNode]:
+        """As `reset`, for a task that goes on. The `kept` files were not applied, and stay changes."""
+        places = {node: node.parent for node in kept if node.parent and node.parent.children.get(node.name) is node}
+        for node, folder in places.items():
+            del folder.children[node.name]
+        replaced = self.reset(has_processes=True)
+        for node, folder in places.items():
+            folder.children[node.name] = node
+            self.own(folder)
+        return replaced
+
+    def rebase(self, node: ViewNode, path: bytes, status: FileStatus) -> None:
+        """Let an open file stand for a version of the caller's, instead of what it has had. Its size stays."""
+        if (other := self._unchanged.get(path)) is not None and other is not node:
+            other.is_retired = True
+        if node.content is not None:
+            node.content.discard(is_open=False)
+            self._written.discard(node)
+        self.held.pop(path, None)
+        if node.parent is not None and node.parent.children.get(node.name) is node:
+            del node.parent.children[node.name]
+        node.origin, node.status, node.content, node.read_blocks = path, status, None, set()
+        node.mode, node.modified_ns = status.mode, status.modified_ns
+        node.is_retired = node.has_new_attributes = False
+        self._unchanged[path] = node
+        self.record.note_version(path, status)
+        if node.appenders:  # the kernel writes cached pages whole, and only the content knows where an append begins
+            self.write_to(node).is_pending = False
 
     def refresh_software(self) -> list[tuple[ViewNode, bytes]]:
         """Compare the software with the caller's. Returns the folders and names of those that have changed."""

@@ -151,7 +151,15 @@ class FolderService:
                 recorded,
                 has_unrecorded=not journal,
             )
-        return await asyncio.to_thread(self._folders[job].answer, query, request.item)
+        if not isinstance(query, Commit) or request.item is None or query.label is not None:
+            return await asyncio.to_thread(self._folders[job].answer, query, request.item)
+        end_commit, is_applied = self._leader.begin_commit(request.step, peer, request.item, query.result), False
+        try:
+            answer = await asyncio.to_thread(self._folders[job].answer, query, request.item)
+            is_applied = not answer.refusal
+        finally:
+            end_commit(is_applied)
+        return answer
 
     # --- at the worker -----------------------------------------------------------------------------------------
 

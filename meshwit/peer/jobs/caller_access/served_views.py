@@ -5,29 +5,34 @@ as long as its Python caller runs; see `leader.persistent_callers`.
 """
 
 import asyncio
+import errno
 import math
 import os
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
 import msgspec
 
 from meshwit.pycall.caller_context import name_call_journal
+from meshwit.workspace.observations import ViewFault
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.attempts.claims import describe_service
 from meshwit.environments.loaded_files import unpack_loaded_files
 from meshwit.events import Printed
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import PARTIAL_CODE
 from meshwit.model.ids import PeerId
+from meshwit.peer.jobs.caller_access.callers_ports import means_caller
 from meshwit.peer.jobs.caller_access.folder_service import is_only_at
 from meshwit.peer.jobs.device_interface import JobDevice
 from meshwit.peer.jobs.mesh_interface import JobMesh
+from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy
 from meshwit.peer.leader.running_job import RunningJob
@@ -39,10 +44,10 @@ from meshwit.programs.messages import HOME_VARIABLE, derive_view_proof
 from meshwit.programs.view_runs import find_shell
 from meshwit.pycall.served_folder import stored_contents
 from meshwit.system import SYSTEM
+from meshwit.system.connections import list_listeners
 from meshwit.system.home import find_homes
 from meshwit.system.mounting.accounts import complete_account_files
 from meshwit.system.mounting.device_paths import list_instruction_sets
-from meshwit.system.mounting.local_services import find_listener, list_listeners
 from meshwit.workspace.ahead.call_changes import CallChanges
 from meshwit.workspace.ahead.stand_in import find_stand_in
 from meshwit.workspace.commits.journal_folders import undo_folder
@@ -50,6 +55,7 @@ from meshwit.workspace.file_view.availability import RECALL_VARIABLE, is_wanted
 from meshwit.workspace.file_view.batches.path_forecast import list_expected_blocks
 from meshwit.workspace.file_view.blocks.block_holders import CALLER, BlockHolders
 from meshwit.workspace.file_view.call_commits import CallCommits
+from meshwit.workspace.file_view.connections import held_locks
 from meshwit.workspace.file_view.exports import ExportedFiles
 from meshwit.workspace.file_view.live.commits import LiveCommits
 from meshwit.workspace.file_view.prefetch import PrefetchAdvisor
@@ -58,14 +64,17 @@ from meshwit.workspace.file_view.queries import (
     CheckPort,
     CommitChanges,
     CommitGroup,
+    CommitStage,
     DescribeCaller,
     ExaminePaths,
     FileBlocks,
     ListNames,
+    LockFile,
     ReadBlocks,
     ReadInBulk,
     ReportReads,
     ReportStall,
+    UnlockFiles,
     ViewAnswer,
     ViewFaultError,
     ViewQuery,
@@ -79,6 +88,8 @@ from meshwit.workspace.path_kinds import PathRoots, find_roots
 from meshwit.workspace.transient_contents import discard_transient
 
 _zstd = lazy_module("compression.zstd")
+
+_STARTED_ELSEWHERE: Final = ViewFault(ViewFaultKind.SERVING, "has also started elsewhere")
 
 
 def describe_caller(
@@ -99,10 +110,6 @@ def describe_caller(
         ports=frozenset(list_listeners()),
         roots=roots or find_roots(variables),
     )
-
-
-def _describe_service(port: int) -> ViewFaultError:
-    return ViewFaultError(ViewFaultKind.SERVICE, f"connected to port {port} of the caller's localhost")
 
 
 class _ServedJob:
@@ -131,6 +138,10 @@ class _ServedJob:
         sent = msgspec.msgpack.decode(self.stand_in.profile, type=CallerProfile)
         return msgspec.structs.replace(sent, device=self._me, variables=caller.variables)
 
+    def locate(self, path: bytes) -> bytes:
+        """Return where this device has a path of the caller's."""
+        return self.stand_in.root + os.path.normpath(path) if self.stand_in else path
+
     def note_caller(self, packed: bytes) -> None:
         self._advisor.note_caller(unpack_loaded_files(packed))
 
@@ -151,10 +162,6 @@ class _ServedJob:
     def answer(self, peer: PeerId, query: ViewQuery, *, is_remote: bool) -> ViewAnswer:
         if isinstance(query, ReportReads):
             self._advisor.note_task(query.files)
-            return ViewAnswer()
-        if isinstance(query, CheckPort):  # the caller's device is away
-            if self._caller.ports is None or query.port in self._caller.ports:
-                raise _describe_service(query.port)
             return ViewAnswer()
         if isinstance(query, DescribeCaller):
             answer = ViewAnswer(caller=self._caller)
@@ -192,11 +199,16 @@ class ServedViews:
         self._leader, self._worker, self._mesh = leader, worker, mesh
         self._jobs: WeakKeyDictionary[RunningJob, _ServedJob] = WeakKeyDictionary()
         self._opening: WeakKeyDictionary[RunningJob, asyncio.Lock] = WeakKeyDictionary()
+        self._locks = held_locks.HeldLocks()
 
     async def answer(self, peer: PeerId, request: ViewRequest, query: ViewQuery) -> ViewAnswer:
         """Answer the query of a view on a peer, if that may have the files. Raises OSError and ValueError."""
         is_own, is_commit = peer == self._me or self._mesh.is_own(peer), isinstance(query, CommitChanges | CommitGroup)
         job = self._leader.job_of_step(request.step) if is_commit else self._leader.job_for_reading(request.step, peer)
+        if isinstance(query, UnlockFiles):  # also after the end of the job
+            paths = list(map(self._jobs[job].locate, query.paths)) if job is not None and job in self._jobs else []
+            self._locks.unlock((peer, query.owner).__eq__, paths)
+            return ViewAnswer()
         if not is_own or job is None or (served := await self._open(job)) is None:
             return describe_failure("was refused the caller's files")
         try:
@@ -208,8 +220,10 @@ class ServedViews:
                 return await self._commit_group(peer, request, job, served, query)
             if isinstance(query, ExaminePaths) and query.expected and isinstance(job.leader, StreamLeader):
                 job.leader.note_own_files()
-            if isinstance(query, CheckPort) and served.stand_in is None:
-                return await self._check_port(request.step, query)
+            if isinstance(query, CheckPort):
+                return await self._check_port(job, request.step, query)
+            if isinstance(query, LockFile):
+                return await self._lock_file(peer, served, query)
             if isinstance(query, ReportStall):
                 await self._judge_stall(peer, request, job, query)
                 answer = ViewAnswer()
@@ -242,15 +256,31 @@ class ServedViews:
             if await leader.is_recalled(*attempt) if isinstance(leader, LeaderProxy) else leader.is_recalled(*attempt):
                 raise ViewFaultError(ViewFaultKind.RECALLED, "waited for files for too long")
 
-    async def _check_port(self, step: int, query: CheckPort) -> ViewAnswer:
-        """Raise ViewFaultError if a connection to a port of `localhost` is meant for a service of this device.
-
-        A job that keeps away from this device may mean a service of its workers.
-        """
-        is_meant = not query.listener or self._worker.host.find(self._me, step) is not None
-        if is_meant and await asyncio.to_thread(find_listener, query.port) not in (0, query.listener):
-            raise _describe_service(query.port)
+    async def _check_port(self, job: RunningJob, step: int, query: CheckPort) -> ViewAnswer:
+        """Raise ViewFaultError if a connection to a port of `localhost` is meant for a service of this device."""
+        has_home = await self._leader.evaluate(job, Leader.has_home, step)
+        if await means_caller(job, query.port, query.listener, has_home=has_home):
+            raise ViewFaultError.of(describe_service(query.port))
         return ViewAnswer()
+
+    async def _lock_file(self, peer: PeerId, served: _ServedJob, query: LockFile) -> ViewAnswer:
+        """Waiting in a thread would use up those that the holder of the lock needs for its commit."""
+        path, loop = served.locate(query.path), asyncio.get_running_loop()
+        until = loop.time() + held_locks.WAIT_S
+        try:
+            while not await asyncio.to_thread(self._locks.try_lock, (peer, query.owner), path):
+                if loop.time() > until:
+                    return ViewAnswer(error=errno.EAGAIN)
+                await asyncio.sleep(held_locks.RETRY_S)
+        except OSError as reason:
+            return ViewAnswer(error=reason.errno or errno.EIO)
+        if peer not in self._leader.workers:  # it was lost meanwhile
+            self.release_locks(peer)
+        return ViewAnswer()
+
+    def release_locks(self, peer: PeerId) -> None:
+        """Release the real locks of all views on a peer."""
+        self._locks.unlock(lambda owner: isinstance(owner, tuple) and owner[0] == peer)
 
     async def _open(self, job: RunningJob) -> _ServedJob | None:
         """Return the state for serving a job, or None if this device does not offer its files."""
@@ -286,7 +316,7 @@ class ServedViews:
             raise ViewFaultError(ViewFaultKind.SERVING, f"could not send its files: {failure}")
         # A device that was taken for lost, perhaps during that fetch, must not replace the files of the next attempt.
         if request.item is None or not await is_only_at(job, request.step, peer, request.item):
-            raise ViewFaultError(ViewFaultKind.SERVING, "has also started elsewhere")
+            raise ViewFaultError(_STARTED_ELSEWHERE.kind, _STARTED_ELSEWHERE.detail)
         return request.item
 
     async def _commit_live(
@@ -317,34 +347,45 @@ class ServedViews:
     async def _commit_group(
         self, peer: PeerId, request: ViewRequest, job: RunningJob, served: _ServedJob, group: CommitGroup
     ) -> ViewAnswer:
-        if job.calling is None:
+        first, stream = group.calls[0], job.leader if isinstance(job.leader, StreamLeader) else None
+        if job.calling is None and first.stage is CommitStage.END:
             raise ValueError("only Python calls commit their own changes")
-        stream = job.leader if isinstance(job.leader, StreamLeader) else None
-        if stream is not None:
-            has_home = stream.has_home
-        else:
-            has_home = served.stand_in is None and self._worker.host.find(self._me, request.step) is not None
-        calls, faults = {}, {}
-        for place, (query, item) in enumerate(zip(group.calls, group.items, strict=True)):
-            try:
-                if query.changes:
-                    await self._admit_changes(peer, ViewRequest(request.step, 0, item), job, query, has_home=has_home)
-                calls[place] = query, item or 0
-            except ViewFaultError as error:
-                faults[place] = error.fault
-                await asyncio.to_thread(discard_transient, query.changes, self._store)
-        journal = name_call_journal(job.id, job.ticket)
+        has_home = served.stand_in is None and await self._leader.evaluate(job, Leader.has_home, request.step)
+        journal = first.journal or name_call_journal(job.id, job.ticket)
         served.commits = served.commits or CallCommits(
             served.folder,
             served.roots,
             self._store,
             journal or job.id,
-            job.calling.name,
+            first.title or (job.calling.name if job.calling else ""),
             job.folder_setup and CallChanges(job.folder_setup, self._store),
             has_unrecorded=not journal,
         )
         device = worker.name if (worker := self._leader.workers.get(peer)) else ""
-        faults |= await asyncio.to_thread(served.commits.commit_all, calls, device, has_home=has_home)
+        calls, faults = {}, {}
+        for place, (query, item) in enumerate(zip(group.calls, group.items, strict=True)):
+            try:
+                if query.changes and query.stage is not CommitStage.CHECK:
+                    await self._admit_changes(peer, ViewRequest(request.step, 0, item), job, query, has_home=has_home)
+                calls[place] = query, item or 0
+            except ViewFaultError as error:
+                faults[place] = error.fault
+                await asyncio.to_thread(discard_transient, query.changes, self._store)
+        endings, applied = {}, set[int]()
+        for place, (query, item) in list(calls.items()):
+            if not (stream and query.changes and query.stage is CommitStage.END):
+                continue
+            if stream.runs_only_at(peer, item):  # the files of the other calls may have taken long
+                endings[place] = self._leader.begin_commit(request.step, peer, item, query.result)
+            else:
+                faults[place] = _STARTED_ELSEWHERE
+                discard_transient(calls.pop(place)[0].changes, self._store)
+        try:
+            faults |= await asyncio.to_thread(served.commits.commit_all, calls, device, has_home=has_home)
+            applied = calls.keys() - faults.keys()
+        finally:
+            for place, end_commit in endings.items():
+                end_commit(place in applied)
         return ViewAnswer(faults=faults)
 
     async def _admit_changes(
@@ -357,7 +398,6 @@ class ServedViews:
             stream.forbid_duplicates()
         item = await self._receive_changes(peer, request, job, query)
         # A failed call that the caller's device will repeat must leave no files.
-        if query.has_raised and not (stream.conclude(peer, item) if stream else peer == self._me or not has_home):
+        may_be_repeated = query.has_raised and not query.observations.has_connected
+        if may_be_repeated and not (stream.conclude(peer, item) if stream else peer == self._me or not has_home):
             raise ViewFaultError(ViewFaultKind.SERVING, "wrote files, and then failed")
-        if stream is not None:
-            stream.note_commit(item)

@@ -35,21 +35,25 @@ from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.workspace.file_view.availability import ViewAccess
 from meshwit.workspace.file_view.blocks.block_cache import BlockCache
 from meshwit.workspace.file_view.queries import (
+    ClaimTask,
     CommitChanges,
     CommitGroup,
     ExaminePaths,
+    LockFile,
     NeedBlobs,
     NeedBlocks,
     ReadInBulk,
     ReadOutput,
     ReportReads,
     ReportStall,
+    UnlockFiles,
     ViewAnswer,
     ViewQuery,
     attach_contents,
     describe_failure,
     detach_contents,
 )
+from meshwit.workspace.observations import ViewFault
 
 SILENCE_S: Final = 30.0
 """Queries fail if their leader has answered none for this long. Until then, their tasks cannot even be killed."""
@@ -138,7 +142,8 @@ class ViewService:
         return self._mesh.is_own(peer) and await self._outputs.fetch(peer, name, size)
 
     def unlinked(self, peer: PeerId) -> None:
-        """Fail the queries that wait for a peer."""
+        """Fail the queries that wait for a peer, and release its locks."""
+        self._served.release_locks(peer)
         self._heard_at.pop(peer, None)
         for (leader, _), waiting in self._pending.items():
             if leader == peer and not waiting.done():
@@ -170,13 +175,18 @@ class ViewService:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        locker: tuple[_Step, UnlockFiles] | None = None
         with contextlib.closing(writer), contextlib.suppress(OSError, EOFError, KeyError, msgspec.MsgspecError):
             step = self._steps[await asyncio.wait_for(reader.readexactly(_SECRET_BYTES), 10)]
             while True:
                 query = _queries.decode(await reader.readexactly(int.from_bytes(await reader.readexactly(4), "little")))
+                if isinstance(query, LockFile):
+                    locker = step, UnlockFiles(query.owner)
                 if (answer := await self._handle(step, query)) is not None:
                     data = msgspec.msgpack.encode(msgspec.structs.replace(answer, wants_stalls=step.wants_stalls))
                     writer.write(len(data).to_bytes(4, "little") + data)
+        if locker is not None:  # its process may have been killed
+            await self._ask(locker[0].leader, locker[1])
 
     async def _handle(self, step: _Step, query: ViewQuery) -> ViewAnswer | None:
         if isinstance(query, NeedBlocks):
@@ -185,6 +195,9 @@ class ViewService:
         if isinstance(query, ReportReads):
             self._spawn(self._request(step, query))
             return None
+        if isinstance(query, ClaimTask):
+            refusal = await self._worker.pools.claim_connection(query.process, query.claim)
+            return ViewAnswer(fault=refusal and ViewFault.of(refusal))
         if isinstance(query, NeedBlobs):
             failure = await self._fetch(query.blobs, [step.leader])
             return describe_failure(f"lacks its input: {failure}") if failure else ViewAnswer()

@@ -27,6 +27,8 @@ def _may_wait(query: CommitChanges) -> bool:
     """
     if query.has_raised or query.locked or query.possible_lock or query.patched or not query.seconds:
         return False
+    if query.observations.has_connected:
+        return False
     return all(
         change.kind in (EntryKind.FILE, EntryKind.FOLDER)
         and isinstance(change.content, bytes)
