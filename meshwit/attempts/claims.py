@@ -26,8 +26,22 @@ class ClaimKind(enum.IntEnum):
     """It works on the files themselves, and is about to connect."""
     STARTING = 2
     """It is about to start in place. It holds no lock yet, so it can wait for other attempts."""
-    CONNECTED = 3
+    PORT = 3
+    """It only asks whether it may use its device's `localhost`."""
+    CONNECTED = 4
     """It has connected before, and has more to report."""
+    LOCKING = 5
+    """It has connected before, and is about to lock a file in its copy. The lock lasts until the attempt ends."""
+
+    @property
+    def is_first(self) -> bool:
+        """Whether the attempt can still be stopped."""
+        return self < ClaimKind.CONNECTED
+
+    @property
+    def is_private(self) -> bool:
+        """Whether the attempt works in a view or a copy."""
+        return self not in (ClaimKind.IN_PLACE, ClaimKind.STARTING)
 
 
 class ConnectionClaim(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -40,6 +54,7 @@ class ConnectionClaim(msgspec.Struct, frozen=True, omit_defaults=True):
         key: identifies its item, if each attempt at that has another number.
         port: the connection is to this port of `localhost`, which may mean the caller's device.
         listener: see `find_listener`, on the attempt's device.
+        may_be_stale: it cannot compare its files with the caller's, so waiting for other attempts would not help it.
     """
 
     kind: ClaimKind = ClaimKind.PRIVATE
@@ -48,6 +63,7 @@ class ConnectionClaim(msgspec.Struct, frozen=True, omit_defaults=True):
     key: bytes = b""
     port: Annotated[int, msgspec.Meta(ge=0, lt=2**16)] = 0
     listener: int = 0
+    may_be_stale: bool = False
 
 
 type ClaimConnection = Callable[[ConnectionClaim], Discard | None]
@@ -89,12 +105,17 @@ class SharedFiles:
             del self._reporters[next(iter(self._reporters))]
         if contested := in_use or reported:
             self.cause = self.cause or describe_sharing(contested[0])
-        if claim.kind is ClaimKind.PRIVATE and has_home and self.cause:
+        if claim.kind is ClaimKind.PRIVATE and self.cause and (has_home or claim.may_be_stale):
             return self.cause
-        if claim.kind is ClaimKind.PRIVATE and in_use:
+        # Nobody waits for an attempt that has reported nothing, so this cannot deadlock.
+        if in_use and claim.kind is not ClaimKind.CONNECTED and not self._connected.get(attempt):
             return Admission.WAITS
         self._connected.setdefault(attempt, set()).update(claim.shared, claim.folders)
         return describe_sharing(in_use[0]) if in_use else Admission.GRANTED
+
+    def note_conflict(self, path: bytes) -> None:
+        """Note that a connected attempt has failed, because another one had changed this file."""
+        self.cause = self.cause or describe_sharing(path)
 
     def end(self, attempt: Hashable) -> bool:
         """Note the end of an attempt, and return whether others may have been waiting for it."""

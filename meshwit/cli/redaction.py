@@ -11,11 +11,11 @@ from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
+from meshwit.attempts.causes import DiscardReason
 from meshwit.peer.control.views import REPLY_PREFIX, JobView, PeerView
 from meshwit.peer.exchange.contact import pairing_tokens
 from meshwit.peer.trust import join_tokens
 from meshwit.workspace.attempt_log import LoggedAttempt
-from meshwit.workspace.commits.validation import DiscardReason
 
 REMOVED: Final = "[removed]"
 VALUE_CHARS_MIN: Final = 8

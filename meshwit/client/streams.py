@@ -209,6 +209,9 @@ class Stream(abc.ABC):
     ) -> None:
         """Update the job's progress or log; see `StreamReport`."""
 
+    def report_contested(self, path: bytes) -> None:  # noqa: B027 - not every stream has claims
+        """See `SharedFiles.note_conflict`."""
+
     def report_error(self, label: ItemLabel, error: str) -> None:  # noqa: B027 - only a peer lists jobs
         """List an item as failed, whatever its task returned."""
 

@@ -4,18 +4,22 @@ An exception means that the program never started, so another device may try. On
 part of the reply, and only the caller decides whether the run is repeated.
 """
 
+import contextlib
 import os
 import time
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
+from meshwit.attempts.causes import DiscardReason
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.named_paths.command_needs import CommandNeeds
+from meshwit.programs.connections.run_claims import RunClaims
 from meshwit.programs.in_place.supervised_run import run_in_place
 from meshwit.programs.local_copy import HomeCopy
 from meshwit.programs.messages import (
@@ -33,8 +37,9 @@ from meshwit.programs.run_variables import adapt_variables, check_variables, reb
 from meshwit.programs.running_program import RunningProgram, read_errors
 from meshwit.programs.snaps import has_snaps, select_snaps
 from meshwit.programs.write_fence import WriteFence, find_denied_path
+from meshwit.system import SYSTEM
 from meshwit.workspace.commits.validation import Attempt, check_findings
-from meshwit.workspace.copies.folder_copy import KeptWorkspace, Workspace
+from meshwit.workspace.copies.folder_copy import CopyProgress, KeptWorkspace, Workspace
 from meshwit.workspace.copies.layers import NotPortableError
 from meshwit.workspace.copies.outdated_requests import OutdatedRequests
 from meshwit.workspace.copies.parent_folders import Lineage
@@ -45,7 +50,10 @@ from meshwit.workspace.interrupted_runs import collect_leftovers, marked_attempt
 
 _sharing = lazy_module("meshwit.programs.run_cache.sharing")
 _view_runs = lazy_module("meshwit.programs.view_runs")  # it exists only on Linux
+_copy_guard = lazy_module("meshwit.programs.connections.copy_guard")  # so does this
 
+_privileged_jobs: Final[deque[str]] = deque(maxlen=16)
+"""Those that start a program such as sudo, which cannot gain its privileges if its calls are intercepted."""
 _workspace: Final = KeptWorkspace()
 _home_copy: Final = HomeCopy()
 _fence: Final = WriteFence()
@@ -68,7 +76,8 @@ def execute(packed: Any, host: RunHost, *, log: bool = True) -> tuple[RunReply, 
     elif _outdated.includes(request.job, request.revision):
         reply = RunReply(device=host.name, is_outdated=True)
     else:
-        reply = _Execution(request, host, packed[1], log=log).perform()
+        claims = RunClaims(request)
+        reply = claims.conclude(_Execution(request, host, claims, packed[1], log=log).perform())
         if reply.missed and not reply.findings.needs:
             _outdated.add(request.job, request.revision)
     contents = [reply.stdout, reply.stderr, *(change.content for change in reply.changes.values())]
@@ -78,15 +87,18 @@ def execute(packed: Any, host: RunHost, *, log: bool = True) -> tuple[RunReply, 
 class _Execution:
     """One attempt."""
 
-    def __init__(self, request: RunRequest, host: RunHost, blobs: Sequence[Blob] = (), *, log: bool) -> None:
+    def __init__(
+        self, request: RunRequest, host: RunHost, claims: RunClaims, blobs: Sequence[Blob] = (), *, log: bool
+    ) -> None:
         self._request, self._host, self._blobs, self._logs = request, host, blobs, log
         self._environment, _, missing_locales = adapt_variables(request, host)
         self._environment.pop(HOME_VARIABLE, None)
         proof, _, folder = (host.variables.get(HOME_VARIABLE, "") if host.is_home else "").partition(":")
         folder = os.fsdecode(request.folder or bytes.fromhex(folder))
         self._home = Path(folder) if folder else None
-        self._program = RunningProgram(request, host, self._environment, proof, missing_locales, logs=log)
-        self._denied = b""
+        self._program = RunningProgram(request, host, self._environment, proof, missing_locales, claims, logs=log)
+        self._denied, self._is_fenced = b"", False
+        self._appended: set[bytes] = set()
         self._real_root = os.fsencode(self._home.drive) if self._home else request.real_root
 
     def perform(self) -> RunReply:
@@ -166,18 +178,52 @@ class _Execution:
             marked_attempt(workspace.private, workspace.folder, request.job),
             workspace.watching([*request.files, *request.named], request.checked) as on_start,
         ):
-            roots = self._list_roots(workspace)
-            run = partial(self._program.run, workspace.private, workspace.folder, on_start, roots=roots)
-            if request.is_fenced and not self._host.is_home:
-                reply, was_fenced = _fence.call(run, request.job, self._host.scratch, self._environment)
-            else:
-                reply, was_fenced = run(), False
-        errors = read_errors(workspace.private) if was_fenced else b""
-        if errors and reply.exit_code and _fence.open_if_needed(request.job, errors):
+            reply = self._run_guarded(workspace, on_start)
+        errors, claims = read_errors(workspace.private) if self._is_fenced else b"", self._program.claims
+        needs_privileges = claims.refusal is not None and claims.refusal.reason is DiscardReason.PRIVILEGES
+        needs_privileges |= bool(errors and reply.exit_code) and _fence.open_if_needed(request.job, errors)
+        if needs_privileges and not claims.has_connected:
             _workspace.discard()
-            return _Execution(request, self._host, log=self._logs)._perform_without_view()
+            claims.refusal = None
+            return _Execution(request, self._host, claims, log=self._logs)._perform_without_view()
         self._denied = find_denied_path(errors)
         return self._finish(reply, workspace, in_copy=True)
+
+    def _run_guarded(self, workspace: Workspace, on_start: Callable[[Callable[[], None]], None]) -> RunReply:
+        request, host, program = self._request, self._host, self._program
+        run = partial(program.run, workspace.private, workspace.folder, roots=self._list_roots(workspace))
+        is_privileged = request.job in _privileged_jobs
+        may_fence = request.is_fenced and not (host.is_home or is_privileged) and _fence.applies_to(request.job)
+
+        def enter_fence() -> None:
+            self._is_fenced = may_fence and _fence.enter(request.job, host.scratch, self._environment)
+
+        if is_privileged or SYSTEM.name != "linux" or not _copy_guard.can_intercept():
+            start = partial(run, on_start, confine=enter_fence if may_fence else None)
+            return program.run_unguarded(start, may_hide=is_privileged)
+        stubs = _stubs_of(workspace.private)
+
+        def inspect() -> CopyProgress:
+            progress = workspace.inspect()
+            was_denied = self._is_fenced and bool(find_denied_path(read_errors(workspace.private)))
+            return progress._replace(has_missed=progress.has_missed or was_denied or stubs.has_started)
+
+        def confine() -> None:
+            enter_fence()
+            guard.install()
+
+        def note_start(stop_run: Callable[[], None]) -> None:
+            guard.note_start(stop_run)
+            on_start(stop_run)
+
+        guard = _copy_guard.CopyGuard(
+            program.claims, workspace.folder, inspect, is_remote=not host.is_home, may_be_stale=not request.takes_turn
+        )
+        with contextlib.closing(guard):
+            reply = run(note_start, confine=confine)
+        _privileged_jobs.extend([request.job] if guard.privileged else ())
+        self._appended = guard.appended if program.claims.has_connected else set()
+        return reply
 
     def _list_roots(self, workspace: Workspace) -> tuple[bytes, ...] | None:
         """See `CopyPaths`."""
@@ -205,7 +251,7 @@ class _Execution:
         request = self._request
         changes, missed, findings = workspace.collect(
             self._program.packer,
-            set(request.append_only),
+            self._appended.union(request.append_only),
             set(request.rewritten),
             real_root=real_root,
             checked=request.checked,

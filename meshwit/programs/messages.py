@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from meshwit.attempts.causes import Discard
 from meshwit.blob import Blob, BlobSource
 from meshwit.files.program_control import ControlKey
 from meshwit.programs.respelling import MarkedCommand
@@ -94,6 +95,8 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         supervisor_secret: for that, if the job has no `HOME_VARIABLE`. Only requests for the caller's device have it.
         is_only_run: its supervisor serves no other run, so in place it would keep other commands waiting.
         revision: see `outdated_requests`; 0 if it must not be returned unstarted.
+        journal, title: of its job, for the changes that its view applies while it runs.
+        takes_turn: the earlier runs that share its files were applied before it was prepared.
     """
 
     command: bytes
@@ -145,6 +148,9 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     supervisor_secret: str = ""
     is_only_run: bool = False
     revision: int = 0
+    journal: str = ""
+    title: str = ""
+    takes_turn: bool = False
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -174,6 +180,8 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         core_s: its CPU time, divided by the cores of its device. Both are 0 unless they were measured.
         is_journalled: it worked in place, and its job's supervisor has recorded its changes.
         is_outdated: it has not started, and must be prepared again; see `outdated_requests`.
+        has_connected: it counts as having connected to another program, so it is not repeated unasked.
+        refusal: why it was not to connect, or to take a lock, if it had no view that reports this.
     """
 
     exit_code: int = 0
@@ -210,6 +218,8 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     was_signalled: bool = False
     is_journalled: bool = False
     is_outdated: bool = False
+    has_connected: bool = False
+    refusal: Discard | None = None
 
     @property
     def status(self) -> int:

@@ -71,6 +71,11 @@ class ProgramStubs:
             self._made_for = caller_programs, search_path
         return f"{search_path}{os.pathsep}{self._folder}" if self._folder.exists() else search_path
 
+    @property
+    def has_started(self) -> bool:
+        """Whether `take_started` would return any."""
+        return self._log.exists()
+
     def take_started(self) -> list[str]:
         """The stubs that have run since the last call."""
         if not self._log.exists():

@@ -9,6 +9,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Final, NamedTuple, Protocol
@@ -91,8 +92,13 @@ def run_process(
     on_start: Callable[[Callable[[], None]], None] | None = None,
     launcher: Spawner | None = None,
     signaller: AttachedStreams | None = None,
+    confine: Callable[[], None] | None = None,
 ) -> ProcessEnd:
-    """Run a process with these standard streams until it ends, in a view if there is a `launcher`. Raises OSError."""
+    """Run a process with these standard streams until it ends, in a view if there is a `launcher`. Raises OSError.
+
+    Args:
+        confine: limits the thread that starts it. Such limits are inherited and last, so that thread is a new one.
+    """
     timed_out = threading.Event()
     with contextlib.ExitStack() as stack:
         if SYSTEM.shell_alters_arguments:
@@ -105,7 +111,8 @@ def run_process(
             descriptors = [*(stream.fileno() for stream in streams), *lifeline[:1]]
             process = launcher.spawn(arguments, folder, environment, descriptors)
         else:
-            process = subprocess.Popen(
+            start = partial(
+                subprocess.Popen,
                 arguments,
                 cwd=folder,
                 env=environment,
@@ -116,6 +123,7 @@ def run_process(
                 **SYSTEM.own_group_options,
                 **(default_signal_options() if signaller else {}),
             )
+            process = _start_confined(start, confine) if confine else start()
         SYSTEM.decline_throttling(process.pid)
         if signaller:
             signaller.pid = process.pid
@@ -136,6 +144,15 @@ def run_process(
         deadline = time.monotonic() + (timeout_s or math.inf)
         code = process.wait()
         return _end_remaining(process.pid, launcher, ProcessEnd(code, timed_out.is_set()), deadline)
+
+
+def _start_confined(start: Callable[[], RunningProcess], confine: Callable[[], None]) -> RunningProcess:
+    def confine_and_start() -> RunningProcess:
+        confine()
+        return start()
+
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(confine_and_start).result()
 
 
 def _end_remaining(group: int, launcher: Spawner | None, end: ProcessEnd, deadline: float) -> ProcessEnd:

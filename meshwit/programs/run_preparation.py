@@ -312,7 +312,7 @@ class CallerFolder:
             is_partial=view.is_partial,
             is_fenced=self.is_unrestricted and options.allows_repeats and not options.local_paths,
             is_final=not options.allows_repeats,
-            alone=is_alone,
+            alone=is_alone and not course.shares_files,
             view=self._offer_view(course, options) if has_view else None,
             local_paths=options.local_paths,
             traces_inputs=traces_inputs,
@@ -326,6 +326,9 @@ class CallerFolder:
             supervisor_secret=self.supervisor_secret if audience >= Audience.HOME else "",
             is_only_run=self.is_only_run,
             revision=0 if audience is Audience.OTHERS else course.revision,
+            journal=self.job,
+            title=self.title,
+            takes_turn=course.place is RunPlace.ALONE,
             **fields,
         )
         contents = [request.stdin, request.lineage, request.caller_programs, *view.contents()]

@@ -11,8 +11,11 @@ from typing import Final
 
 import msgspec
 
+from meshwit.attempts.claims import ConnectionClaim
 from meshwit.files.live_output import announce_output
 from meshwit.programs.attached_streams import AttachedStreams
+from meshwit.programs.connections.run_claims import RunClaims
+from meshwit.programs.connections.socket_watch import names_network_tool, watching_sockets
 from meshwit.programs.input_pipe import InputPipe
 from meshwit.programs.messages import RunReply, RunRequest
 from meshwit.programs.portability.program_words import replace_programs
@@ -39,6 +42,7 @@ class RunningProgram:
 
     Attributes:
         proof, missing_locales: see `RunReply`.
+        claims: for its connections.
         logs: the end of its output goes into the job's log.
         shell: runs its command; by default, that of this device.
         shows_copy_path: its output has the path of its copy in a form that could not be replaced.
@@ -49,6 +53,7 @@ class RunningProgram:
     variables: dict[str, str]
     proof: str
     missing_locales: list[str]
+    claims: RunClaims
     logs: bool
     shell: str = ""
     packer: ContentPacker = field(init=False)
@@ -69,6 +74,7 @@ class RunningProgram:
         on_start: Callable[[Callable[[], None]], None] | None = None,
         launcher: Spawner | None = None,
         roots: tuple[bytes, ...] | None = None,
+        confine: Callable[[], None] | None = None,
     ) -> RunReply:
         """Run it in a folder, with its streams in `private`; see `run_process`. Raises OSError if it cannot start."""
         request, host = self.request, self.host
@@ -100,6 +106,7 @@ class RunningProgram:
                 on_start=on_start,
                 launcher=launcher,
                 signaller=attached,
+                confine=confine,
             )
         if ended.code in (-15, 143) and not (ended.timed_out or host.is_home or (attached and attached.signal_count)):
             time.sleep(SHUTDOWN_S)
@@ -127,6 +134,19 @@ class RunningProgram:
             return reply.failed(f"{cause}; end the command with `wait`, or stop that process")
         return reply
 
+    def run_unguarded(self, start: Callable[[], RunReply], *, may_hide: bool = False) -> RunReply:
+        """Call a function that runs it in a view or a copy where its connections are not intercepted.
+
+        Args:
+            may_hide: its sockets may not be visible, since it gains privileges.
+        """
+        request = self.request
+        if may_hide or names_network_tool(request.command):
+            claim = ConnectionClaim(may_be_stale=not request.takes_turn)
+            return start() if self.claims.connect(claim) else RunReply(device=self.host.name, proof=self.proof)
+        with watching_sockets(self.claims):
+            return start()
+
     def _store_stdin(self, private: Path) -> Path:
         content = self.request.stdin
         if not isinstance(content, bytes):
@@ -145,7 +165,7 @@ class RunningProgram:
         """Move its output into the reply, with the paths of the copy replaced; see `CopyPaths`. Raises OSError."""
         self.check_room(private)
         for name in ("stdout", "stderr"):
-            if (file := private / name).stat().st_size:
+            if (file := private / name).exists() and file.stat().st_size:
                 if roots and not replace_root(file, *roots):
                     self.shows_copy_path = True
                 reply = msgspec.structs.replace(reply, **{name: self.packer.file(file, file.stat().st_size)})
@@ -156,8 +176,8 @@ class RunningProgram:
 
 
 def read_errors(private: Path) -> bytes:
-    """The end of what a run has written to stderr. Raises OSError."""
-    return _read_end(private / "stderr", EXAMINED_BYTES)
+    """The end of what a run has written to stderr, if it has started. Raises OSError."""
+    return _read_end(file, EXAMINED_BYTES) if (file := private / "stderr").exists() else b""
 
 
 def _read_end(file: Path, size: int) -> bytes:

@@ -6,13 +6,15 @@ import re
 import stat
 import time
 from collections import ChainMap
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from meshwit.attempts.causes import UNCHECKED_FAILURE, Discard, DiscardReason
+from meshwit.attempts.verdicts import Verdict, confines_job, describe_final_failure, judge
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.model.display_text import list_some, one_line
@@ -26,14 +28,7 @@ from meshwit.workspace.attempt_log import AttemptLog, CacheUse, LoggedAttempt
 from meshwit.workspace.commits.borrowed_runs import BorrowedRuns
 from meshwit.workspace.commits.destination import NO_RECORD, AppliedAttempt, CompletionRecord, Destination
 from meshwit.workspace.commits.rerun_placement import FileUse, RepeatPolicy, RunCourse, RunPlace
-from meshwit.workspace.commits.validation import (
-    Attempt,
-    Discard,
-    DiscardReason,
-    check_findings,
-    find_unexplained_deletion,
-    select_unnamed,
-)
+from meshwit.workspace.commits.validation import Attempt, check_findings, find_unexplained_deletion, select_unnamed
 from meshwit.workspace.entries import (
     ABSENT_ENTRY,
     Completeness,
@@ -70,12 +65,18 @@ _AVOIDABLE: Final = (DiscardReason.UNSENT, DiscardReason.OUTSIDE, DiscardReason.
 
 
 class SettledRun(NamedTuple):
-    """A run whose attempt counts, or that has failed for good. `written` are the files that it left."""
+    """A run whose attempt counts, or that has failed for good.
+
+    Attributes:
+        written: the files that it left.
+        cause: completes "it ...", if its attempt was discarded.
+    """
 
     reply: RunReply
     warnings: Sequence[ActivityWarning] = ()
     written: frozenset[bytes] = frozenset()
     is_applied: bool = True
+    cause: str = ""
 
 
 class Settlement:
@@ -140,21 +141,21 @@ class Settlement:
             reply = unpack(packed, RunReply)
         except ValueError as reason:
             reply = RunReply().failed(str(reason))
+        if reply.is_borrowed:  # to borrow is to ask for repeats
+            reply = msgspec.structs.replace(reply, has_connected=False, refusal=None)
         if self._folder.takes_transient:
             restore_parts(reply.changes, reply.parts)
         began = time.thread_time()
         try:
             outcome = self._settle(run, reply, label, record, item)
         except OSError as reason:
-            outcome = f"{NOT_APPLIED}: {reason.strerror or reason}{self._keep_held(run, reply, label, reason)}"
+            cause = f"{reason.strerror or reason}{self._keep_held(run, reply, label, reason)}"
+            outcome = _fail(reply, f"{NOT_APPLIED}: {cause}", record)
         if not run.restored:
             handling_s = reply.answering_s + reply.handling_s + time.thread_time() - began
             self.handling.add(handling_s, work_s=reply.own_s or reply.seconds - reply.answering_s - reply.stalled_s)
-        if self._folder.takes_transient and not isinstance(outcome, SettledRun):
+        if self._folder.takes_transient and not (isinstance(outcome, SettledRun) and outcome.is_applied):
             discard_transient(reply.changes, self._folder.store)
-        if isinstance(outcome, str):
-            record(reply := reply.failed(f"{reply.error}; {outcome}" if reply.error else outcome)).write()
-            return SettledRun(reply, is_applied=False)
         return outcome
 
     def keep_leftovers(self, packed: Any) -> list[str]:
@@ -186,7 +187,7 @@ class Settlement:
 
     def _settle(
         self, run: PreparedRun, reply: RunReply, label: str, record: Callable[[RunReply], CompletionRecord], item: int
-    ) -> SettledRun | RunCourse | str:
+    ) -> SettledRun | RunCourse:
         if run.completeness < min(reply.findings.needs, Completeness.CONTENTS):  # nothing has run, so this is no repeat
             self._folder.complete(reply.findings.needs, reply.missed, is_final=not self.policy.allows_repeats)
             cause = f"had to wait until {reply.device} had more of the folder"
@@ -200,37 +201,19 @@ class Settlement:
         attempt = attempt._replace(
             kinds=PathKinds(self._real_folder, self._folder.roots, run.named, reply.changes),
             accepts_edits_after_ns=0 if accepts_edits else None,
+            has_connected=reply.has_connected and not run.restored,
         )
         failure = self._identify_failure(run, reply)
-        summary = msgspec.structs.replace(
-            reply,
-            changes={path: PathEntry(change.kind) for path, change in reply.changes.items()},
-            findings=CopyFindings(),
-            observations=reply.observations and TaskObservations(),
-            inputs=None,
-            parts={},
-        )
-        needs_check = (not attempt.is_home or attempt.findings.is_approximate) and not reply.timed_out
-        needs_check &= not (reply.was_signalled or (self.trusts_view_failures and attempt.observations))
-        outcome: AppliedAttempt | Discard
         entry = self._describe_for_cache(run, reply, attempt)
-        if discard := (attempt.observations and check_findings(attempt)) or self._check_view(run, reply, attempt):
-            outcome = discard
-        elif failure is not None and needs_check and policy.must_check(failure):
-            last_line = self._read_errors(reply).strip().rpartition(b"\n")[2].decode(errors="replace")
-            how = ": ".join(filter(None, (reply.failure, one_line(last_line, 200))))
-            outcome = check_findings(attempt) or Discard(DiscardReason.FAILURE, f"failed on {reply.device} ({how})")
-        elif marked := self._check_marks(run, reply, attempt):
-            outcome = marked
-        elif reply.was_group_killed and attempt.is_finished and (deleted := attempt.list_deleted()):
+        obstacles = self._list_obstacles(run, reply, attempt, failure)
+        outcome: AppliedAttempt | Discard | None = next(
+            (each for each in obstacles if judge(each, has_connected=attempt.has_connected) is not Verdict.COUNTS), None
+        )
+        if not outcome and reply.was_group_killed and attempt.is_finished and (deleted := attempt.list_deleted()):
             cause = f"it deleted {display_path(deleted[0])}, and left processes running that had to be killed"
-            return f"{NOT_APPLIED}: {cause}; let the command wait for them, or stop them"
-        elif reserved := sorted(self._reserved & attempt.changes.keys()):
-            outcome = Discard(
-                DiscardReason.CONFLICT, f"changed {display_path(reserved[0])}, as other runs do", reserved
-            )
-        else:
-            outcome = self._apply(attempt, reply, label, record(summary))
+            return _fail(reply, f"{NOT_APPLIED}: {cause}; let the command wait for them, or stop them", record)
+        summary = _summarize(reply)
+        outcome = outcome or self._apply(attempt, reply, label, record(summary))
         log = partial(self._log.add, item, reply.device, attempt, seconds=reply.seconds, title=run.title)
         if isinstance(outcome, Discard):
             trees = self._add_trees(run, attempt) if outcome.reason is DiscardReason.UNSENT else []
@@ -243,11 +226,19 @@ class Settlement:
                 outcome = Discard(DiscardReason.UNSENT, outcome.detail, beside)
             if outcome.reason is DiscardReason.UNSENT:
                 outcome = outcome._replace(paths=trees or self._folder.add_alike(outcome.paths, run.course.extra))
+            remedy = self.waste.find_remedy(outcome.reason, logged.path)
+            if judge(outcome, has_connected=attempt.has_connected) is Verdict.FAILS:
+                policy.learn_from_failure(run.course, outcome, attempt, reply.device)
+                self.has_runs_in_place |= policy.start.shares_files and policy.has_home
+                self.on_attempt(logged)
+                error = describe_final_failure(outcome) + (f"; {remedy}" if confines_job(outcome) else "")
+                return self._keep_remains(reply, attempt, label, error, record)._replace(cause=outcome.detail)
             if (course := policy.plan_repeat(run.course, outcome, attempt, reply.device)) is None:
-                remedy = self.waste.find_remedy(outcome.reason, logged.path)
-                return f"{NOT_APPLIED}: it {outcome.detail}" + (f"; {remedy}" if outcome.reason in _AVOIDABLE else "")
+                error = f"{NOT_APPLIED}: it {outcome.detail}" + (f"; {remedy}" if outcome.reason in _AVOIDABLE else "")
+                return _fail(reply, error, record)._replace(cause=outcome.detail)
             self._note(logged)
-            if outcome.reason is DiscardReason.CONFLICT:
+            self.has_runs_in_place |= course.shares_files and policy.has_home
+            if outcome.reason is DiscardReason.CONFLICT and not course.shares_files:
                 self._folder.refresh()
                 self._folder.single_runs = SINGLE_AFTER_CONFLICT
                 self._reserved.update(outcome.paths if course.place is RunPlace.IN_PLACE else ())
@@ -266,6 +257,37 @@ class Settlement:
         if run.course.place >= RunPlace.ALONE:
             self._folder.refresh()
         return SettledRun(summary, self._list_warnings(reply, attempt, outcome), frozenset(outcome.written))
+
+    def _list_obstacles(
+        self, run: PreparedRun, reply: RunReply, attempt: Attempt, failure: Hashable
+    ) -> Iterator[Discard | None]:
+        """Yield what may be wrong with an attempt apart from the state of the folder, the most telling first."""
+        if attempt.observations or reply.refusal:
+            yield check_findings(attempt)
+        yield reply.refusal
+        yield self._check_view(run, reply, attempt)
+        needs_check = (not attempt.is_home or attempt.findings.is_approximate) and not reply.timed_out
+        needs_check &= not (reply.was_signalled or (self.trusts_view_failures and attempt.observations))
+        if failure is not None and needs_check and self.policy.must_check(failure):
+            yield check_findings(attempt)
+            last_line = self._read_errors(reply).strip().rpartition(b"\n")[2].decode(errors="replace")
+            how = ": ".join(filter(None, (reply.failure, one_line(last_line, 200))))
+            yield UNCHECKED_FAILURE._replace(detail=f"failed on {reply.device} ({how})")
+        yield self._check_marks(run, reply, attempt)
+        if reserved := sorted(self._reserved & attempt.changes.keys()):
+            detail = f"changed {display_path(reserved[0])}, as other runs do"
+            yield Discard(DiscardReason.CONFLICT, detail, reserved, is_doubt=True)
+
+    def _keep_remains(
+        self, reply: RunReply, attempt: Attempt, label: str, error: str, record: Callable[[RunReply], CompletionRecord]
+    ) -> SettledRun:
+        """Fail a run that nothing will repeat, and add its files to the folder without replacing any."""
+        failed = _add_error(reply, error)
+        outcome = self._apply(attempt.as_remains(), reply, label, record(failed))
+        if isinstance(outcome, Discard):
+            return _fail(reply, error, record)
+        warnings = [ActivityWarning("file-conflict", conflict) for conflict in outcome.conflicts]
+        return SettledRun(failed, warnings, frozenset(outcome.written), is_applied=False)
 
     def _add_trees(self, run: PreparedRun, attempt: Attempt) -> list[bytes]:
         """Widen missed paths to their subfolders that are too deep to list. Returns nothing unless those can be sent.
@@ -304,6 +326,8 @@ class Settlement:
             return ""
         if attempt.observations is None or not attempt.is_trusted:
             return "had no file view"
+        if attempt.observations.has_synced:
+            return "shared a locked file with other programs"
         if self._cache is None or attempt.kinds is None:
             return "has variables that its job's leader does not know"
         return self._cache.describe(run, reply, attempt.kinds)
@@ -334,10 +358,11 @@ class Settlement:
             return Discard(DiscardReason.UNUSABLE, "claims a view that it was not offered")
         may_repeat = self.policy.allows_repeats and not self.policy.requires_view
         if reply.failure and may_repeat and (refusal := find_refusal(self._read_errors(reply))):
-            return Discard(DiscardReason.NO_VIEW, f'failed in a view with "{refusal}"')
+            return Discard(DiscardReason.NO_VIEW, f'failed in a view with "{refusal}"', is_doubt=True)
         updated = [path for path in attempt.findings.read or () if attempt.kinds and attempt.kinds.is_data(path)]
         if run.in_place and self.has_runs_in_place and updated:
-            return Discard(DiscardReason.NO_VIEW, f"updated {display_path(updated[0])}, while other runs work in place")
+            detail = f"updated {display_path(updated[0])}, while other runs work in place"
+            return Discard(DiscardReason.NO_VIEW, detail, is_doubt=True)
         return None
 
     def _check_marks(self, run: PreparedRun, reply: RunReply, attempt: Attempt) -> Discard | None:
@@ -353,7 +378,7 @@ class Settlement:
             return None
         policy.ignores_marks = attempt.is_home
         detail = f"did nothing on {reply.device}, where {display_path(marked)} lacks its attributes"
-        return None if attempt.is_home else Discard(DiscardReason.MARKS, detail, [marked])
+        return None if attempt.is_home else Discard(DiscardReason.MARKS, detail, [marked], is_doubt=True)
 
     def _describe_in_view(self, run: PreparedRun, reply: RunReply, observed: TaskObservations) -> Attempt:
         is_home, policy = run.audience >= Audience.HOME or reply.proof == self._folder.secret, self.policy
@@ -450,7 +475,8 @@ class Settlement:
         read = {
             path for path in applied.edits if observed and observed.was_read(path) and kinds and kinds.is_data(path)
         }
-        if edited := sorted(read - self._reported_edits):
+        # The edits of a connected run include the changes of other runs, which GNU parallel would not mention either.
+        if not attempt.has_connected and (edited := sorted(read - self._reported_edits)):
             self._reported_edits.update(edited)
             message = f"{list_some(list(map(display_path, edited)))} changed after the run had begun; its result counts"
             warnings.append(ActivityWarning("file-edited", message))
@@ -461,6 +487,28 @@ class Settlement:
             self._unguarded.add(reply.device)
             warnings.append(ActivityWarning("localhost-differs", f"{reply.device} {UNGUARDED_NOTE}"))
         return warnings + list_run_warnings(reply)
+
+
+def _summarize(reply: RunReply) -> RunReply:
+    """Return a reply without what only its settlement needs."""
+    return msgspec.structs.replace(
+        reply,
+        changes={path: PathEntry(change.kind) for path, change in reply.changes.items()},
+        findings=CopyFindings(),
+        observations=reply.observations and TaskObservations(),
+        inputs=None,
+        parts={},
+    )
+
+
+def _add_error(reply: RunReply, error: str) -> RunReply:
+    return _summarize(reply).failed(f"{reply.error}; {error}" if reply.error else error)
+
+
+def _fail(reply: RunReply, error: str, record: Callable[[RunReply], CompletionRecord]) -> SettledRun:
+    """Record a run as failed, without any of its changes. Raises OSError."""
+    record(failed := _add_error(reply, error)).write()
+    return SettledRun(failed, is_applied=False)
 
 
 def list_run_warnings(reply: RunReply) -> list[ActivityWarning]:

@@ -38,6 +38,7 @@ from meshwit.workspace.file_view.availability import SWITCH_VARIABLE, NoViewErro
 from meshwit.workspace.file_view.batches.slot_batch import SlotBatch
 from meshwit.workspace.file_view.batches.task_words import Words, list_words
 from meshwit.workspace.file_view.caller_files import CallerFiles
+from meshwit.workspace.file_view.connections.route import CallerRoute, LocalRoute
 from meshwit.workspace.file_view.live.commits import LiveCommits
 from meshwit.workspace.file_view.live.publisher import LiveRoute
 from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt, find_libraries
@@ -47,7 +48,7 @@ from meshwit.workspace.file_view.software.link import NoSharingError, SoftwareLi
 from meshwit.workspace.file_view.software.messages import BeginTask
 from meshwit.workspace.file_view.traced_files import TracedFiles
 from meshwit.workspace.observations import TaskObservations, ViewFault, ViewFaultKind
-from meshwit.workspace.path_kinds import find_roots
+from meshwit.workspace.path_kinds import NO_ROOTS, find_roots
 from meshwit.workspace.transient_contents import TransientPacker, list_parts
 
 IDLE_S: Final = 60.0
@@ -109,7 +110,10 @@ class _KeptView:
                 self._join_batch(view, SlotBatch.current if request.may_wait and not request.attachment else None)
                 view.begin(job.caller.folder, (request.job, request.snapshot), job.caller.roots)
                 job.runs += 1
-                return self._run(_adapt(program, job), view, job, link)
+                with contextlib.closing(_route_connections(program, job, link)) as route:
+                    if view.guard is not None:
+                        view.guard.route = route
+                    return self._run(_adapt(program, job), view, job, link)
             except BaseException:
                 self._discard()
                 raise
@@ -186,11 +190,9 @@ class _KeptView:
             self._failure = describe_obstacle(reason), time.monotonic()
             raise NoViewError(self._failure[0]) from None
         self._view.launcher.watch_instructions(is_needed=job.is_traced)
-        if isinstance(source := self._source, RemoteFiles):
-            self._view.intercept_calls(lambda query: source.link.ask(query))
+        self._view.intercept_calls(launcher.pid)
+        if isinstance(self._source, RemoteFiles):
             self._view.guard_shared_memory()
-        elif self._view.software is not None:
-            self._view.intercept_calls(None)
         threading.Thread(target=self._expire, args=(self._view,), daemon=True).start()
         return self._view
 
@@ -211,8 +213,12 @@ class _KeptView:
         answered_s, use = view.measure_answering(), ProgramUse()
         with view.keep_leftovers(program.request.job):
             with _fail_on_error(view):
+                folder = Path(os.fsdecode(job.caller.folder))
+                start = partial(program.run, view.private, folder, end_at_fault, view.launcher)
                 with self._meter.watch(view.launcher, view.list_servers()) as use:
-                    reply = program.run(view.private, Path(os.fsdecode(job.caller.folder)), end_at_fault, view.launcher)
+                    reply = start() if view.guard else program.run_unguarded(start)
+                if program.claims.has_connected:
+                    view.note_connection()
                 if fault := self._find_fault(program, reply, view, job):
                     view.fail(fault)
                 program.check_room(view.private)
@@ -230,7 +236,8 @@ class _KeptView:
             stalled_s += view.software.use.stalled_s
         elif job.runs == 1:  # they include its software, which later runs find here
             fetched_bytes = 0
-        may_repeat = not (program.request.is_final or program.request.attachment)  # its caller waits no longer
+        # The caller of an attached run waits no longer.
+        may_repeat = not (program.request.is_final or program.request.attachment or observed.has_connected)
         if reply.timed_out and may_repeat and not observed.fault and stalled_s > STALLED_SHARE_MAX * reply.seconds:
             changes, observed.fault = {}, ViewFault(ViewFaultKind.SERVING, "timed out, after waiting for files")
         if job.runs <= REPORTED_RUNS:
@@ -239,6 +246,7 @@ class _KeptView:
             ViewFaultKind.CHANGED,
             ViewFaultKind.PRIVATE,
             ViewFaultKind.SERVICE,
+            ViewFaultKind.SHARED,
         ):
             self._discard()
         contents = program.request.stdin, reply.stdout, *(change.content for change in changes.values())
@@ -246,7 +254,8 @@ class _KeptView:
             if remote:
                 remote.learn(self._batch.position, observed, read_blocks)
             # The caller should learn of a failure at once, and a blob travels while the next run works.
-            if not reply.failure and all(isinstance(content, bytes | None) for content in contents):
+            is_small = all(isinstance(content, bytes | None) for content in contents)
+            if is_small and not (reply.failure or observed.has_connected):
                 self._batch.held = self._batch.position
         asleep_s = max(0.0, use.asleep_share * reply.seconds - stalled_s)  # in a stall, the server sleeps too
         # The CPU time of several threads can exceed the time that has passed.
@@ -264,7 +273,7 @@ class _KeptView:
             core_s=use.cpu_s / job.cores,
             moved_bytes=fetched_bytes + sum(map(content_size, filter(None, contents))) if remote else 0,
             signal=0 if faulted.is_set() else reply.signal,
-            is_unguarded=job.caller.device != _HOME and not view.intercepts_calls,
+            is_unguarded=job.caller.device != _HOME and view.guard is None,
         )
 
     def _find_fault(self, program: RunningProgram, reply: RunReply, view: MountedView, job: _Job) -> ViewFault | None:
@@ -276,7 +285,7 @@ class _KeptView:
             detail = f"used an instruction that the processor of {program.host.name} lacks"
             return ViewFault(ViewFaultKind.PROCESSOR, detail)
         errors = read_errors(view.private)
-        if job.is_traced and not view.intercepts_calls and b"ptrace" in errors:  # nothing could make way for it
+        if job.is_traced and view.guard is None and b"ptrace" in errors:  # nothing could make way for it
             return ViewFault(ViewFaultKind.PROCESSOR, f"needed ptrace, which is taken on {program.host.name}")
         for name in find_reported(errors, os.environ.get("PATH")):
             return ViewFault(ViewFaultKind.UNSUPPORTED, f"needed {name}, which only {program.host.name} has")
@@ -363,6 +372,17 @@ def _fail_on_error(view: MountedView) -> Iterator[None]:
         yield
     except OSError as reason:
         view.fail(ViewFault(ViewFaultKind.SERVING, f"could not run in its view: {reason.strerror or reason}"))
+
+
+def _route_connections(program: RunningProgram, job: _Job, link: PeerLink | None) -> CallerRoute:
+    request, store = program.request, program.host.store
+    if link is None:
+        route: CallerRoute = LocalRoute(store, job.caller.folder, job.caller.roots or NO_ROOTS)
+    else:
+        route = CallerRoute(link, store, os.getpid(), is_remote=job.caller.device != _HOME)
+    route.journal, route.title, route.accepts_stale = request.journal or request.job, request.title, request.is_final
+    route.claim_directly = program.claims.send
+    return route
 
 
 def _route_live_files(program: RunningProgram, job: _Job, link: PeerLink | None, private: Path) -> LiveRoute:

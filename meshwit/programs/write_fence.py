@@ -9,8 +9,7 @@ import contextlib
 import os
 import re
 import tempfile
-from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -37,24 +36,19 @@ class WriteFence:
         self._open_for = ""
         self._writable: tuple[str, list[str]] = "", []
 
-    def call[T](
-        self, function: Callable[[], T], job: str, scratch: Path, environment: Mapping[str, str]
-    ) -> tuple[T, bool]:
-        """Call a function that starts a run. Also returns whether the run was fenced."""
-        if SYSTEM.name != "linux" or job == self._open_for:
-            return function(), False
+    def applies_to(self, job: str) -> bool:
+        """Whether the runs of a job can be fenced."""
+        return SYSTEM.name == "linux" and job != self._open_for
+
+    def enter(self, job: str, scratch: Path, environment: Mapping[str, str]) -> bool:
+        """Fence the calling thread and all that it starts, for good. Returns whether the kernel could."""
         if self._writable[0] != job:
             self._writable = job, _list_writable(scratch, environment)
-
-        def call_fenced() -> tuple[T, bool]:
-            try:
-                _landlock.limit_writes(self._writable[1])
-            except OSError:
-                return function(), False
-            return function(), True
-
-        with ThreadPoolExecutor(1) as thread:  # the limit holds for one thread and its children, and for good
-            return thread.submit(call_fenced).result()
+        try:
+            _landlock.limit_writes(self._writable[1])
+        except OSError:
+            return False
+        return True
 
     def open_if_needed(self, job: str, stderr: bytes) -> bool:
         """After a failure: drop the fence for a job whose program needs to mount or to gain privileges, as containers

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from meshwit.attempts.causes import Discard
 from meshwit.blob import BlobSource, size_text
 from meshwit.named_paths.command_needs import CommandNeeds
 from meshwit.programs.portability.differing_tools import ANY_SYSTEM, CallerTools, LikeSystems
@@ -22,7 +23,7 @@ from meshwit.pycall.folder_queries import Location
 from meshwit.pycall.served_outside import ServedOutside
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.destination import AppliedAttempt, Destination
-from meshwit.workspace.commits.validation import Attempt, Discard
+from meshwit.workspace.commits.validation import Attempt
 from meshwit.workspace.copies.layers import FOLDER_LOCK, LAYER_BYTES_MAX, NotPortableError
 from meshwit.workspace.copies.snapshots import FolderSnapshot
 from meshwit.workspace.entries import ABSENT_ENTRY, ContentPacker, Entries, EntryKind, StoredContent

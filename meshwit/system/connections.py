@@ -51,7 +51,7 @@ class Server(NamedTuple):
 
     @property
     def is_service(self) -> bool:
-        """Whether it resolves names, or is another service of the system or the session, which libraries use unasked."""
+        """Whether it resolves names, or is another service of the system or session, which libraries use unasked."""
         if not self.path:
             return self.port == _DNS_PORT and self.host in _list_name_servers()
         path = os.fsencode(re.sub(r"^/var/run/", "/run/", self.path))

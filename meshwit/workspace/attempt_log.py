@@ -9,12 +9,13 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from meshwit.attempts.causes import Discard
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.files.eviction import DAY_S, RECENT_S, CacheEntry, scan_files
 from meshwit.model.display_text import count_text
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.undo import KEPT_DAYS
-from meshwit.workspace.commits.validation import Attempt, Discard
+from meshwit.workspace.commits.validation import Attempt
 from meshwit.workspace.entries import EntryKind
 from meshwit.workspace.observations import Dependence, ListingUse
 from meshwit.workspace.paths import display_path, is_bytecode
@@ -65,6 +66,7 @@ class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
         left_out: if set, this is no attempt, but says why the job did without the device.
         note: if set, this is no attempt either, but a line about the whole job.
         has_failed: it counted, as a failure.
+        has_connected: so it has failed instead of being repeated.
     """
 
     item: int
@@ -80,10 +82,12 @@ class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
     left_out: str = ""
     note: str = ""
     has_failed: bool = False
+    has_connected: bool = False
 
     def describe(self) -> Iterator[str]:
         """Lines for people."""
-        outcome = f"discarded, because it {self.repeated_because}" if self.repeated_because else "counted"
+        verdict = "failed after connecting" if self.has_connected else "discarded"
+        outcome = f"{verdict}, because it {self.repeated_because}" if self.repeated_because else "counted"
         place = f"attempt on {self.device or 'another device'}, {'in' if self.has_view else 'without'} a view"
         yield f"{'restored from the cache' if self.cache.is_hit else place}: {outcome}"
         yield from (f"  {phrase}" for phrase in self.cache.describe())
@@ -127,6 +131,7 @@ class AttemptLog:
             title=title,
             seconds=seconds,
             has_failed=has_failed,
+            has_connected=attempt.has_connected,
         )
         if discard is not None:
             path = display_path(discard.paths[0]) if discard.paths else ""

@@ -14,12 +14,13 @@ from typing import Final
 
 import msgspec
 
+from meshwit.attempts.causes import Discard
 from meshwit.files.atomic_write import write_private
 from meshwit.files.eviction import DAY_S
 from meshwit.files.kept_folders import SAVED_COMMANDS
 from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.journal_folders import folder_key, undo_folder
-from meshwit.workspace.commits.validation import Attempt, Discard
+from meshwit.workspace.commits.validation import Attempt
 from meshwit.workspace.entries import ABSENT_ENTRY, Entries, EntryKind, PathEntry, describe_status
 from meshwit.workspace.paths import display_path, locate, parents, status_of
 

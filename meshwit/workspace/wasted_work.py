@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
+from meshwit.attempts.causes import DiscardReason
 from meshwit.model.display_text import count_text, list_some, one_line
 from meshwit.workspace.attempt_log import LoggedAttempt
-from meshwit.workspace.commits.validation import DiscardReason
 from meshwit.workspace.path_kinds import STATE_VARIABLE
 
 COSTLY_SHARE: Final = 0.1
@@ -26,6 +26,7 @@ _AS_STATE: Final = f"if it is a cache or log that may lose updates, set {STATE_V
 _REMEDIES: Final = {
     DiscardReason.UNSENT: "--with {path} sends it from the start",
     DiscardReason.CONFLICT: f"give each run a file of its own, or use -j1; {_AS_STATE}",
+    DiscardReason.SHARED: f"give each run a file of its own; {_AS_STATE}",
     DiscardReason.LOCKED: f"end the program that holds the lock; {_AS_STATE}",
     DiscardReason.SPECIAL: _IN_PLACE,
     DiscardReason.CLEANED: "set MESHWIT_SCRATCH to a folder without a cleaner; if none ran, name the deleted files",
@@ -41,6 +42,7 @@ class _Waste(enum.Enum):
     """The values follow the names of one item and of several."""
 
     REPEAT = "was repeated, because it", "were repeated, because each"
+    LOSS = "failed after connecting, because it", "failed after connecting, because each"
     MISS = "missed the cache:", "missed the cache:"
     UNCACHED = "was not cached, because it", "were not cached, because each"
 
@@ -92,7 +94,9 @@ class WastedWork:
         if cache.is_hit:  # even if it was discarded, nothing has run
             return
         self._seconds += attempt.seconds
-        if attempt.repeated_because:
+        if attempt.repeated_because and attempt.has_connected:
+            self._count(_Waste.LOSS, attempt, attempt.repeated_because, attempt.path)
+        elif attempt.repeated_because:
             cause = self._count(_Waste.REPEAT, attempt, attempt.repeated_because, attempt.path)
             if cause.reason is DiscardReason.FAILURE:
                 self._unchecked[attempt.item, attempt.title] = cause, attempt.seconds

@@ -14,6 +14,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from meshwit.attempts.causes import DiscardReason
 from meshwit.files.blob_store import BlobStore
 from meshwit.pycall.served_folder import Describe, ServedFolder
 from meshwit.pycall.worker.folder_mirror import FolderMirror
@@ -21,7 +22,7 @@ from meshwit.workspace.commits import undo
 from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.job_reversal import undo_job
 from meshwit.workspace.commits.journal import recover
-from meshwit.workspace.commits.validation import Attempt, DiscardReason
+from meshwit.workspace.commits.validation import Attempt
 from meshwit.workspace.copies.folder_copy import Workspace
 from meshwit.workspace.entries import ContentPacker, EntryKind, PathEntry, StoredContent, describe_status
 from tests.mesh.devices import wait_for

@@ -4,16 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from meshwit.attempts.causes import Discard, DiscardReason
 from meshwit.workspace.commits.rerun_placement import FIRST_COURSE, RepeatPolicy, RunPlace
-from meshwit.workspace.commits.validation import (
-    Approval,
-    Attempt,
-    CurrentPath,
-    Discard,
-    DiscardReason,
-    FileAction,
-    validate,
-)
+from meshwit.workspace.commits.validation import Approval, Attempt, CurrentPath, FileAction, validate
 from meshwit.workspace.entries import ABSENT_ENTRY, CopyFindings, EntryKind, PathEntry
 
 OLD, NEWER = (PathEntry(EntryKind.FILE, None, 0o644, size, size) for size in (4, 8))

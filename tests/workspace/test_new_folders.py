@@ -10,13 +10,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from meshwit.attempts.causes import Discard
 from meshwit.files.blob_store import BlobStore
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.destination import AppliedAttempt, CompletionRecord, Destination
 from meshwit.workspace.commits.job_reversal import undo_job
 from meshwit.workspace.commits.journal import list_journals, recover
 from meshwit.workspace.commits.sync_groups import sync_all_groups
-from meshwit.workspace.commits.validation import Attempt, Discard
+from meshwit.workspace.commits.validation import Attempt
 from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry, describe_status
 from tests.selection import NOT_APPLICABLE
 from tests.workspace.disk_images import DiskImage

@@ -4,12 +4,13 @@ import os
 
 import pytest
 
+from meshwit.attempts.causes import Discard
 from meshwit.system import known_tools
 from meshwit.system.known_entries import name_tool
 from meshwit.workspace.attempt_log import CacheUse, LoggedAttempt
 from meshwit.workspace.commits.borrowed_runs import BorrowedRuns
 from meshwit.workspace.commits.tool_state import find_contested, select_tool_state
-from meshwit.workspace.commits.validation import Attempt, CurrentPath, Discard
+from meshwit.workspace.commits.validation import Attempt, CurrentPath
 from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry
 from meshwit.workspace.path_kinds import PathKind, PathKinds, PathRoots, find_roots
 from meshwit.workspace.wasted_work import WastedWork

@@ -92,6 +92,8 @@ class AttemptDriver:
         """
         outcome = self.settlement.settle(prepared, packed, str(number), record, item=number)
         self._streams.exclude_devices(self.policy.left_out)
+        if self.policy.contested and not prepared.course.shares_files:
+            self._streams.report_contested(self.policy.contested)
         return outcome
 
     def collect_leftovers(self) -> list[str]:

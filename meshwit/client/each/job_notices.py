@@ -71,7 +71,9 @@ class JobNotices:
         """Say when further runs no longer go to all devices."""
         if not start.may_view:
             self._announce("view", f"further runs use copies of the folder, because a run {start.cause}")
-        if start.place is RunPlace.IN_PLACE:
+        if start.place is RunPlace.IN_PLACE and start.shares_files:
+            where = f"in place on this device, side by side, because a run {start.cause}"
+        elif start.place is RunPlace.IN_PLACE:
             where = f"in place on this device, one at a time, because a run {start.cause}{_SIDE_BY_SIDE}"
         elif start.place is RunPlace.ALONE:
             where = f"one at a time, because a run {start.cause}"
@@ -79,7 +81,7 @@ class JobNotices:
             where = f"on this device, because a run {start.cause}"
         else:
             return
-        self._announce(start.place, f"further runs work {where}")
+        self._announce((start.place, start.shares_files), f"further runs work {where}")
 
     def announce_turns(self) -> None:
         """Say when runs in place cannot work side by side."""

@@ -12,6 +12,8 @@ from concurrent.futures import CancelledError, Future
 from pathlib import Path
 from typing import Any, Final
 
+from meshwit.attempts.causes import Discard
+from meshwit.attempts.claims import Admission, ConnectionClaim, SharedFiles
 from meshwit.bench.cores import usable_cores
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import StreamEndedError
@@ -97,7 +99,18 @@ class PoolStream(Stream):
         self._ids = ids  # unique in the pool, where a cancelled run may outlast its stream
         self._run_numbers: dict[int, int] = {}
         self._per_slot = 1
+        self._shared_files, self._has_result = SharedFiles(), asyncio.Event()
         pool.prepare(self._step, program)
+
+    def report_contested(self, path: bytes) -> None:
+        """See `Stream`."""
+        self._shared_files.note_conflict(path)
+
+    async def _decide_claim(self, item: int | None, claim: ConnectionClaim) -> Discard | None:
+        while (answer := self._shared_files.admit(item, claim.key, claim, has_home=True)) is Admission.WAITS:
+            self._has_result.clear()
+            await self._has_result.wait()
+        return None if answer is Admission.GRANTED else answer
 
     def read_running(self, query: RunningQuery) -> dict[int, OutputChunk]:
         """Further output of the running runs, by number. Call it from another thread than the pool's."""
@@ -131,7 +144,9 @@ class PoolStream(Stream):
         for item, entry in enumerate(entries, self._launch(entries)):
             if entry.label:
                 self._run_numbers[item] = entry.label.number
-            batch = TaskBatch(self._step, batch_id=next(self._ids), items=[entry.item], numbers=[item])
+            batch = TaskBatch(
+                self._step, batch_id=next(self._ids), items=[entry.item], numbers=[item], on_claim=self._decide_claim
+            )
             self._pool.submit(batch, self._receive)
         if self._all_sent() and not self._flying:
             self._end(None)
@@ -142,6 +157,8 @@ class PoolStream(Stream):
             outcomes[item] = TaskFault(failure.kind, exception_message(failure.type, failure.message))
         for item in outcomes:
             self._run_numbers.pop(item, None)
+            if self._shared_files.end(item):
+                self._has_result.set()
         self._per_slot = 2 if sum(results.seconds) < PREFETCH_S_MAX else 1
         self._deliver_outcomes(outcomes.items())
         self._request_send()

@@ -320,6 +320,12 @@ class RunStreams:
                 stream.window_min = WINDOW_MAX  # the caller limits what it submits
             return self._streams[key]
 
+    def report_contested(self, path: bytes) -> None:
+        """Keep the attempts that were submitted with private versions of a file from connecting."""
+        with self._lock:
+            for stream in self._streams.values():
+                stream.report_contested(path)
+
     def read_running(self, query: RunningQuery) -> dict[int, OutputChunk]:
         """Further output of the running runs, by number. Raises PeerError."""
         with self._lock:

@@ -21,6 +21,9 @@ check of `_is_stopping`, so that none is submitted once `run` has begun to close
 Runs that must be alone go one at a time (`_alone`). Other runs continue meanwhile, but a reply that could change the
 files of such a run waits in `_held` until that run is settled, which also shows whether the reply is still valid.
 
+Once runs are known to coordinate through a file, further ones wait in `_waiting_to_share` until the attempts that were
+submitted before are settled, since those have private versions of that file.
+
 Runs that work in place get their turns from the `RunSupervisor`, on threads of its own. A reply that changes a file
 which one of them uses waits in `_deferred` until that run has ended, and keeps further ones from starting meanwhile.
 """
@@ -179,6 +182,7 @@ class Runner:
         self._free_slots: list[int] = []
         self._alone: _Try | None = None
         self._waiting_to_be_alone: deque[_Try] = deque()
+        self._waiting_to_share: list[_Try] = []
         self._held: list[tuple[_Try, Future[Any]]] = []
         self._deferred: list[tuple[_Try, Future[Any], Claim]] = []
         self._is_stopping = False
@@ -237,6 +241,7 @@ class Runner:
             elif arrived:
                 self._receive(*arrived.popleft(), on_end)
             self._settle_deferred(on_end)
+            self._start_sharing()
             self.notices.announce_turns()
             with self._room:  # once for a group, so that the runs which replace it are submitted together
                 self._room.notify()
@@ -278,7 +283,12 @@ class Runner:
         return count < 2 * slots or (count < runs_max and self._open_bytes < bytes_max)
 
     def _start(self, one: _Try) -> None:
-        if one.course.place >= RunPlace.ALONE:
+        with self._room:
+            self._open[one.order] = one
+            if one.course.shares_files and self._has_private_attempts():
+                self._waiting_to_share.append(one)
+                return
+        if one.course.takes_turns:
             with self._room:
                 if self._alone is not None:
                     self._waiting_to_be_alone.append(one)
@@ -286,6 +296,17 @@ class Runner:
                 self._alone = one
             self._folder.refresh()
         self._submit(one)
+
+    def _has_private_attempts(self) -> bool:
+        return not all(one.course.shares_files for one in self._open.values())
+
+    def _start_sharing(self) -> None:
+        with self._room:
+            if not self._waiting_to_share or self._has_private_attempts():
+                return
+            waiting, self._waiting_to_share = self._waiting_to_share, []
+        for one in sorted(waiting, key=lambda one: one.order):
+            self._start(one)
 
     def _submit(self, one: _Try) -> None:
         plan, run = self._plan, one.run

@@ -1,8 +1,8 @@
 """Group the short calls of a `map`: a task and a future cost 50 times as much as an empty call.
 
 A group is one task; see `worker.grouped_calls`. Failures are handled per call, so a call becomes its own task if the
-group did not run it, the group's task failed, or it failed on another device. If a group fails after it has connected to
-another program, nobody knows which of its calls have run, so all of them fail.
+group did not run it, the group's task failed, or it failed on another device. If a group fails after it has connected
+to another program, nobody knows which of its calls have run, so all of them fail.
 """
 
 import pickle

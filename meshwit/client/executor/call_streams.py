@@ -523,7 +523,8 @@ class CallStreams:
             if self._peer is not None:
                 self._peer = None
                 _log.warning(
-                    "the peer of this device has stopped: the program continues alone, and its unfinished calls start again"
+                    "the peer of this device has stopped: the program continues alone, "
+                    "and its unfinished calls start again"
                 )
             return self._open(form, needs, snapshot)
 

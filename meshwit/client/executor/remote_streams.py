@@ -102,6 +102,12 @@ class RemoteStream(Stream):
             )
         self._signal.set()
 
+    def report_contested(self, path: bytes) -> None:
+        """Send this with the next items."""
+        with self._lock:
+            self._report = replace(self._report, contested=path)
+        self._signal.set()
+
     def report_error(self, label: ItemLabel, error: str) -> None:
         """Send this with the next items."""
         text = error[:1000].encode(errors="backslashreplace").decode()

@@ -20,7 +20,7 @@ from meshwit.client.each.attempt_driver import AttemptDriver
 from meshwit.client.each.run_streams import FileMeans, RunStreams
 from meshwit.client.launching.stream_relay import StreamRelay
 from meshwit.client.streams import Stream
-from meshwit.client.task_errors import StreamEndedError
+from meshwit.client.task_errors import StreamEndedError, TaskError
 from meshwit.files.live_output import OutputChunk, OutputCursor
 from meshwit.model.item_labels import describe_input
 from meshwit.peer.control.api import PeerError
@@ -108,7 +108,8 @@ class AttachedJob:
             try:
                 self._check_reply(reply, relay)
                 outcome = self._settle(prepared, packed, reply, label.number)
-                self._check_outcome(outcome, relay)
+                if not reply.has_connected:
+                    self._check_outcome(outcome, relay)
             except LocalFallbackError as cause:
                 stream.report(
                     uncounted=1, device=reply.device, note=f"run {label.number} {cause}; it is repeated in place"
@@ -208,7 +209,7 @@ class AttachedJob:
             raise
         except (Exception, CancelledError) as error:
             reason = str(error).partition("\n")[0] or "the job was cancelled"
-            if not self.main.has_ended:
+            if not (self.main.has_ended or (isinstance(error, TaskError) and error.has_connected)):
                 self._fall_back(relay, f"could not start ({reason})")
             raise StreamEndedError(f"it {course.cause}, but {reason}" if course.cause else reason) from None
 
@@ -221,7 +222,7 @@ class AttachedJob:
             return self._driver.settle(prepared, packed, number)
 
     def _check_reply(self, reply: RunReply, relay: StreamRelay) -> None:
-        if reply.observations is None or reply.observations.fault:  # it has worked in place, or will be discarded
+        if reply.has_connected or reply.observations is None or reply.observations.fault:  # it counts, or is discarded
             return
         if reply.left_processes:
             self._fall_back(relay, "left processes running")

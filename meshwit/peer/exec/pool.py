@@ -19,7 +19,7 @@ from typing import Any, Final, assert_never
 import msgspec
 
 from meshwit.attempts.causes import OVERTAKEN, Discard
-from meshwit.attempts.claims import ConnectionClaim
+from meshwit.attempts.claims import ClaimKind, ConnectionClaim
 from meshwit.bench.cores import usable_cores
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.cancel_shield import run_shielded
@@ -369,7 +369,7 @@ class WorkerPool:
         position = run.positions[at.position] if at.serial else None
         item = None if position is None else record.numbers[position]
         refusal = await record.batch.on_claim(item, claim) if record.batch.on_claim else None
-        if refusal is None and position is not None:
+        if refusal is None and position is not None and claim.kind is not ClaimKind.PORT:
             self._core.mark_connected(run.batch_id, position)
         return refusal
 

@@ -1,9 +1,9 @@
 """Decides what the death of a worker process costs: which task is charged, and when the next process may start.
 
 The task at fault is charged with one kill and runs again, alone; after as many kills as its step allows it fails. A
-task that exceeded a limit, or had connected, fails at once. Tasks that had not run, or whose results had not been sent, return to the
-front of the queue without a charge. If processes die one after another without a result in between, or do not start at
-all, the next start is delayed, longer each time.
+task that exceeded a limit, or had connected, fails at once. Tasks that had not run, or whose results had not been
+sent, return to the front of the queue without a charge. If processes die one after another without a result in between,
+or do not start at all, the next start is delayed, longer each time.
 """
 
 from typing import Final, NamedTuple

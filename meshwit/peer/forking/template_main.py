@@ -16,6 +16,7 @@ import msgspec
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.attempts.causes import Discard, DiscardReason
 from meshwit.files.output_capture import unbuffer_streams
 from meshwit.lang.gc_pause import pause_collection
 from meshwit.peer.exec.task_threads import THREADS
@@ -27,7 +28,6 @@ from meshwit.peer.forking.template_choice import ProgramStart, TemplateOrder
 from meshwit.system.mounting import launcher
 from meshwit.system.mounting.forked_launcher import ForkedLauncher
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE
-from meshwit.workspace.observations import ViewFaultKind
 
 _PROGRAMS_MAX: Final = 1000
 
@@ -94,10 +94,12 @@ class _Template:
 
     def _settle_view(self) -> str:
         """Drop what has been done in the view. Returns what was wrong with that, if anything."""
-        fault = self._ask_view("discard")[1] if self._view is not None else None
-        if fault and fault[0] == ViewFaultKind.SERVING and not fault[2]:  # no module is to blame
+        if self._view is None or not (encoded := self._ask_view("discard")[1]):
+            return ""
+        discard = msgspec.msgpack.decode(encoded, type=Discard)
+        if discard.reason is DiscardReason.SERVING:  # no module is to blame
             os._exit(1)
-        return fault[1] if fault else ""
+        return discard.detail
 
     def _ask_view(self, *message: object) -> tuple[Any, ...]:
         assert self._view is not None

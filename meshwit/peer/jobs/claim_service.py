@@ -6,13 +6,14 @@ from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from meshwit.attempts.causes import OVERTAKEN, Discard
-from meshwit.attempts.claims import Admission, ClaimKind, ConnectionClaim, SharedFiles, describe_service
+from meshwit.attempts.claims import Admission, ClaimKind, SharedFiles, describe_service
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
 from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import ClaimRequest, ClaimResponse, TaskResults
@@ -93,12 +94,12 @@ class ClaimService:
         has_home = await leaders.evaluate(job, Leader.has_home, step)
         if claim.port and await _callers_ports.means_caller(job, claim.port, claim.listener, has_home=has_home):
             return describe_service(claim.port)
-        if request.item is None:
+        if request.item is None or claim.kind is ClaimKind.PORT:
             return None
         attempt, claims = _AttemptId(step, peer, request.item), self._find_claims(job)
         if refusal := await self._admit(job, claims, attempt, request, has_home=has_home):
             return refusal
-        is_first = claim.kind is not ClaimKind.CONNECTED
+        is_first = claim.kind.is_first
         if is_first and job.epoch and self._await_connectable and not await self._await_connectable(job.id):
             return OVERTAKEN
         # A further claim is sent for each connected attempt that a new leader adopts.
@@ -115,11 +116,13 @@ class ClaimService:
         """Wait until the files of an attempt let it connect, or return why they never will."""
         claim = request.claim
         while job in self._leaders.jobs:
+            if isinstance(job.leader, StreamLeader) and job.leader.contested:
+                claims.files.note_conflict(job.leader.contested)
             answer = claims.files.admit(attempt, claim.key or (attempt.step, attempt.item), claim, has_home=has_home)
             if (cause := claims.files.cause) is not None:
                 self._leaders.perform(job, job.leader.confine(attempt.step, cause, self._loop.time()))
             if answer is not Admission.WAITS:
-                if _is_private(claim):
+                if claim.kind.is_private:
                     claims.batches.setdefault(attempt, request.batch)
                 return None if answer is Admission.GRANTED else answer
             try:
@@ -145,7 +148,3 @@ class ClaimService:
             siblings = (self._jobs[other] for other in running if other.calling and other.calling.tenant == tenant)
             self._jobs[job] = next(siblings, None) or _JobClaims()
         return self._jobs[job]
-
-
-def _is_private(claim: ConnectionClaim) -> bool:
-    return claim.kind in (ClaimKind.PRIVATE, ClaimKind.CONNECTED)

@@ -45,7 +45,7 @@ class CommittedCalls:
         return is_applied.set_result
 
     def screen(self, peer: PeerId, report: TaskResults, retry: Callable[[], None]) -> bool:
-        """Return whether a report can be taken now. If not, `retry` is called once the commits of its calls have ended."""
+        """Return whether a report can be taken now. If not, `retry` is called once its calls are committed."""
         if not (commits := self._commits.get(report.step)):
             return True
         found = {item: commits[item] for item in report.items.numbers if item in commits and commits[item].peer == peer}

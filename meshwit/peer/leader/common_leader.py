@@ -135,11 +135,7 @@ class Leader(abc.ABC):
             self._notify(events.Printed(step.activity, None, -1, text, stderr=True, code=LOST_CODE, at=at))
 
     def _report_lost_claims(self, step: StepRun, items: list[int], now: float) -> None:
-        labels = (self.items.find_label(step, item) for item in items)
-        names = [
-            label.text if label and label.text else step.item_text(item)
-            for item, label in zip(items, labels, strict=True)
-        ]
+        names = [self.items.find_name(step, item) or step.item_text(item) for item in items]
         text = f"these had connected to another program on a lost device, and start again: {', '.join(names)}\n"
         self._notify(events.Printed(step.activity, None, -1, text, stderr=True, code=LOST_CODE, at=self.elapsed(now)))
 

@@ -139,6 +139,8 @@ class StreamLeader(Leader):
         self._shown_numbers = array("q")
         self._expected = self._failed = self._uncounted = self._waiting_at_caller = 0
         self._uncounted_by: dict[str, int] = {}
+        self.contested = b""
+        """See `StreamReport`."""
         self._progress = StepProgress(1, 0.0, 0)
         self._report_due: float | None = None
         self._refusals_due: float | None = None
@@ -218,7 +220,7 @@ class StreamLeader(Leader):
         """Add the caller's counts to the progress, and its notes to the log."""
         if self.state is JobState.RUNNING:
             self._expected, self._failed, self._uncounted = report.total, report.failed, report.uncounted
-            self._uncounted_by = report.uncounted_by
+            self._uncounted_by, self.contested = report.uncounted_by, report.contested
             if report.waiting != self._waiting_at_caller:
                 self._waiting_at_caller = report.waiting
                 self._expect_items()

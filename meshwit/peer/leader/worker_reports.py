@@ -89,7 +89,7 @@ class WorkerReports:
         """Each with its step."""
         self.in_transit: Counter[PeerId] = Counter()
         """Reports whose blobs are being fetched, by worker."""
-        self.commits = CommittedCalls(lambda *report: self._take_results(*report, {}))
+        self.commits = CommittedCalls(partial(self._take_results, faults={}))
         self.on_results: Callable[[PeerId, TaskResults], None] = lambda *_: None
         """Called when the leader of a step has been given a report."""
         self._reported: dict[PeerId, tuple[float, list[TaskProgress]]] = {}

@@ -50,6 +50,7 @@ class StreamReport(msgspec.Struct, frozen=True):
         errors: further items that it counts as failures.
         uncounted_by: the parts of `uncounted`, by the name of their device.
         waiting: it holds back at least this many items until earlier ones have returned.
+        contested: see `SharedFiles.note_conflict`.
     """
 
     total: int = 0
@@ -60,6 +61,7 @@ class StreamReport(msgspec.Struct, frozen=True):
     errors: tuple[tuple[ItemLabel, str], ...] = ()
     uncounted_by: dict[str, int] = {}
     waiting: int = 0
+    contested: bytes = b""
 
 
 def parse_needs(options: JobOptions, *, tasks_per_slot: int = 0) -> StreamNeeds | None:

@@ -5,7 +5,7 @@ import itertools
 from typing import Final
 
 from meshwit.attempts.causes import OVERTAKEN, Discard
-from meshwit.attempts.claims import ConnectionClaim
+from meshwit.attempts.claims import ClaimKind, ConnectionClaim
 from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import ClaimRequest, ClaimResponse
@@ -40,7 +40,7 @@ class ConnectionClaims:
                 await asyncio.sleep(RECHECK_S)
                 continue
             key, opening, batch = (step.leader, next(self._serials)), step.opening, step.running[number]
-            waiting = self._pending[key] = self._loop.create_future()
+            waiting = self._pending[key] = asyncio.Future[Discard | None]()
             try:
                 self._send(step.leader, ClaimRequest(step.opened.step, key[1], batch.number, item, claim))
                 while not waiting.done() and self._is_led(number, opening):
@@ -48,7 +48,7 @@ class ConnectionClaims:
             finally:
                 del self._pending[key]
             if waiting.done():
-                if waiting.result() is None and item is not None:
+                if waiting.result() is None and item is not None and claim.kind is not ClaimKind.PORT:
                     batch.connected.add(item)
                 return waiting.result()
         return OVERTAKEN

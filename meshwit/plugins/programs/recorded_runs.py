@@ -79,7 +79,7 @@ class RecordedRuns(StepRuns):
 
     def limit(self, slots: int) -> int | None:
         """See `StepPace`."""
-        return 1 if self._settlement.policy.start.place >= RunPlace.ALONE else None
+        return 1 if self._settlement.policy.start.takes_turns else None
 
     def find_halt(self, under_way: int) -> tuple[int, str] | None:
         """See `StepPace`."""
@@ -186,7 +186,7 @@ class RecordedRuns(StepRuns):
             self._settlement.policy.distrusts_failures = reply.observations is None
 
         def record(summary: RunReply) -> CompletionRecord:
-            if is_away and summary.error != reply.error:  # it was not applied
+            if is_away and summary.error != reply.error and not reply.has_connected:  # it will wait
                 return NO_RECORD
             is_retried = bool(summary.failure) and tries < self._tries_max
             return self._plan_record(replace(run, is_retried=is_retried), prepared, reply, summary)
@@ -196,12 +196,12 @@ class RecordedRuns(StepRuns):
         self._isolated.discard(number)
         if isinstance(outcome, RunCourse):
             self._courses[number] = outcome
-            if (outcome.place is RunPlace.ALONE and outcome.stays) or outcome.place is RunPlace.IN_PLACE:
+            if outcome.takes_turns and (outcome.stays or outcome.shares_files or outcome.place is RunPlace.IN_PLACE):
                 self._isolated.add(number)
                 return RunVerdict(RunEnd.ALONE, outcome.cause)
             return RunVerdict.of_repeat(outcome, reply)
-        if is_away and not outcome.is_applied:
-            return RunVerdict(RunEnd.WAIT, outcome.reply.error.rpartition(": it ")[2].partition(";")[0])
+        if is_away and not (outcome.is_applied or reply.has_connected):
+            return RunVerdict(RunEnd.WAIT, outcome.cause or f"failed: {outcome.reply.error}")
         if outcome.reply.failure and tries < self._tries_max:
             self._folder.refresh()
             left = prepared.course.replaceable | outcome.written

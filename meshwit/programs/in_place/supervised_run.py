@@ -35,6 +35,7 @@ def run_in_place(program: RunningProgram, folder: Path, private: Path, why: str)
         program.variables[NESTING_VARIABLE] = f"{nesting}+"
     if (connection := _connect(request, program.proof)) is None:
         with contextlib.nullcontext() if company is Company.ANY else hold_folder(folder, lock):
+            program.claims.start_in_place()
             return msgspec.structs.replace(program.run(private, folder), why_in_place=why)
     with connection:
         paths = request.named, request.patterns, request.rewritten, request.append_only
@@ -42,6 +43,7 @@ def run_in_place(program: RunningProgram, folder: Path, private: Path, why: str)
         if error := receive(connection, TurnAnswer).error:
             raise OSError(os.fsdecode(error))
         with contextlib.nullcontext() if company is Company.ANY else mark_run(folder, lock):
+            program.claims.start_in_place()
             reply = msgspec.structs.replace(program.run(private, folder), why_in_place=why)
         try:
             send(connection, End(not reply.failure, is_finished=not (reply.timed_out or reply.signal)))

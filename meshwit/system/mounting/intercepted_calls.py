@@ -10,6 +10,7 @@ import os
 import select
 import socket
 import struct
+import subprocess
 import sys
 import threading
 from collections.abc import Callable, Sequence
@@ -104,6 +105,17 @@ def answer_calls(notifications: int, handlers: CallHandlers) -> None:
                     return
                 if handlers.note_interruption:
                     handlers.note_interruption()
+
+
+def answer_elsewhere(notifications: int) -> None:
+    """Start a process that lets all further calls go on, and ends with the last process that makes them."""
+    command = [sys.executable, "-P", "-m", __name__]
+    with contextlib.suppress(OSError):
+        quiet = subprocess.DEVNULL
+        server = subprocess.Popen(
+            command, stdin=notifications, stdout=quiet, stderr=quiet, cwd="/", start_new_session=True
+        )
+        threading.Thread(target=server.wait, daemon=True).start()
 
 
 def _answer_next(notifications: int, handlers: CallHandlers) -> None:
@@ -232,3 +244,7 @@ def _locate_descriptor(thread: int, descriptor: int) -> bytes:
 def _as_int(argument: int) -> int:
     """An argument of the type `int` fills only the lower half of its register."""
     return ctypes.c_int(argument).value
+
+
+if __name__ == "__main__":
+    answer_calls(0, CallHandlers(may_connect=lambda _: True, note_lock=lambda _: None))

@@ -11,6 +11,7 @@ from collections.abc import Set
 
 import msgspec
 
+from meshwit.attempts.causes import Discard, DiscardReason
 from meshwit.blob import BlobSource
 from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet, drop_tool_state
 from meshwit.workspace.ahead.change_sets import ChangeSet, RecordedRun
@@ -18,7 +19,7 @@ from meshwit.workspace.ahead.folder_setup import FolderSetup
 from meshwit.workspace.ahead.relocation import move_changes
 from meshwit.workspace.ahead.stand_in import find_stand_in
 from meshwit.workspace.commits.destination import AppliedAttempt, CompletionRecord, Destination
-from meshwit.workspace.commits.validation import Approval, Attempt, Discard, DiscardReason
+from meshwit.workspace.commits.validation import Approval, Attempt
 from meshwit.workspace.entries import Entries, EntryKind
 from meshwit.workspace.paths import display_path
 

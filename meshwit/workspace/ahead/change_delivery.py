@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from meshwit.attempts.causes import Discard
 from meshwit.blob import BlobSource
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.files.file_authors import Author, FileAuthors, describe_conflict
@@ -23,7 +24,7 @@ from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, PathStat
 from meshwit.workspace.ahead.manifest import OMITTED_FOLDER
 from meshwit.workspace.commits.destination import NO_RECORD, CompletionRecord, Destination
 from meshwit.workspace.commits.transactions import free_names
-from meshwit.workspace.commits.validation import Attempt, Discard
+from meshwit.workspace.commits.validation import Attempt
 from meshwit.workspace.entries import (
     Entries,
     EntryKind,

@@ -9,8 +9,9 @@ from collections.abc import Callable, Container
 
 from msgspec.structs import replace
 
+from meshwit.attempts.causes import Discard, DiscardReason
 from meshwit.workspace.commits.tool_state import select_tool_state
-from meshwit.workspace.commits.validation import Attempt, Discard, DiscardReason
+from meshwit.workspace.commits.validation import Attempt
 from meshwit.workspace.entries import ABSENT_ENTRY, Entries, EntryKind
 from meshwit.workspace.path_kinds import classify_by_names, is_by_product
 from meshwit.workspace.paths import display_path

@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from meshwit.attempts.causes import Discard, DiscardReason
 from meshwit.blob import BlobSource
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.lazy import lazy_module
@@ -30,8 +31,6 @@ from meshwit.workspace.commits.validation import (
     Approval,
     Attempt,
     CurrentPath,
-    Discard,
-    DiscardReason,
     FileAction,
     check_findings,
     describe_conflict,

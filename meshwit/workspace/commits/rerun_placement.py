@@ -9,7 +9,9 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from meshwit.workspace.commits.validation import Approval, Attempt, Discard, DiscardReason
+from meshwit.attempts.causes import Discard, DiscardReason
+from meshwit.attempts.verdicts import confines_job
+from meshwit.workspace.commits.validation import Approval, Attempt
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, EntryKind
 from meshwit.workspace.observations import ListingUse
 
@@ -35,7 +37,7 @@ class RunPlace(enum.IntEnum):
     ALONE = 2
     """Also with fresh files, and no other run changes the contested ones meanwhile."""
     IN_PLACE = 3
-    """In the folder itself, one run at a time."""
+    """In the folder itself, one run at a time unless they coordinate by themselves."""
 
 
 class FileUse(enum.Enum):
@@ -70,6 +72,8 @@ class RunCourse(NamedTuple):
         suspects_search: an attempt was discarded for accesses that another program may have made.
         revision: numbers what the job knew of the files that its runs miss. A worker returns the run unstarted if
             another of that revision has missed files there. With 0 it always starts.
+        shares_files: the job's runs connect to other programs, and coordinate through a file. This one starts when
+            those with private versions of that file have ended.
     """
 
     place: RunPlace = RunPlace.ANYWHERE
@@ -88,6 +92,12 @@ class RunCourse(NamedTuple):
     may_share_software: bool = True
     may_respell: bool = True
     revision: int = 0
+    shares_files: bool = False
+
+    @property
+    def takes_turns(self) -> bool:
+        """Whether only one such run may work at a time."""
+        return self.place is RunPlace.ALONE or (self.place is RunPlace.IN_PLACE and not self.shares_files)
 
 
 FIRST_COURSE: Final = RunCourse()
@@ -108,6 +118,7 @@ class RepeatPolicy:
         ignores_marks: a run here has done nothing to files that have flags or extended attributes.
         left_out: the devices that get no further runs, with the reason.
         start: the course of new runs.
+        contested: the file for which `start.shares_files` was set.
     """
 
     def __init__(self, may_send: Callable[[Sequence[bytes]], bool], *, allows_repeats: bool = True) -> None:
@@ -115,6 +126,7 @@ class RepeatPolicy:
         self.requires_view = self.distrusts_failures = self.deletes_old_files = self.ignores_marks = False
         self.left_out: dict[str, str] = {}
         self.start = FIRST_COURSE._replace(revision=int(allows_repeats))
+        self.contested = b""
         self.file_uses: dict[bytes, FileUse] = {}
         self._may_send = may_send
         self._missed: Counter[bytes] = Counter()
@@ -139,9 +151,13 @@ class RepeatPolicy:
     def plan_restart(self, course: RunCourse) -> RunCourse:
         """The course of a run that a worker has returned unstarted, since it was outdated."""
         self._end_revision(course)
-        if course.place < self.start.place:
-            course = course._replace(place=self.start.place, stays=0, cause=self.start.cause)
-        return self.update(course)
+        return self.update(self._catch_up(course))
+
+    def _catch_up(self, course: RunCourse) -> RunCourse:
+        start = self.start
+        if course.place < start.place or start.shares_files > course.shares_files:
+            return course._replace(place=start.place, stays=0, cause=start.cause, shares_files=start.shares_files)
+        return course
 
     def update(self, course: RunCourse) -> RunCourse:
         """Add the files that the job has learned of since a run's last attempt was prepared."""
@@ -157,11 +173,39 @@ class RepeatPolicy:
         """The course after a discarded attempt; None if the run fails instead."""
         if attempt.missed:
             self._end_revision(course)
+        if discard.reason is DiscardReason.SHARED:
+            self._share_files(discard)
+        # Such a run has been stopped for the sake of its job, and before it had any effect.
+        if self.start.shares_files > course.shares_files and (
+            self.allows_repeats or discard.reason is DiscardReason.SHARED
+        ):
+            return self.update(self._catch_up(course))
         if (repeat := self._change_course(course, discard, attempt, device)) is None:
             return None
         self._missed.update(repeat.extra - course.extra)
         self._learn_paths(repeat.extra)
         return self.update(repeat)
+
+    def learn_from_failure(self, course: RunCourse, discard: Discard, attempt: Attempt, device: str) -> None:
+        """Let new runs start as this one would be repeated, if it had not connected. Each would be lost in turn."""
+        if discard.reason in (DiscardReason.SHARED, DiscardReason.CONFLICT):
+            self._share_files(discard)
+        elif confines_job(discard) and (repeat := self._change_course(course, discard, attempt, device)):
+            self._end_revision(course)
+            start = self.start
+            self.start = start._replace(
+                place=start.place if device in self.left_out else max(start.place, repeat.place),
+                extra=start.extra | repeat.extra,
+                cause=start.cause or discard.detail,
+                may_view=start.may_view and repeat.may_view,
+                may_respell=start.may_respell and repeat.may_respell,
+            )
+
+    def _share_files(self, discard: Discard) -> None:
+        if not self.start.shares_files:
+            self.start = self.start._replace(shares_files=True, cause=discard.detail)
+            self.contested = next(iter(discard.paths), b"")
+        self.start = self.start._replace(place=RunPlace.IN_PLACE if self.has_home else RunPlace.ALONE)
 
     def _change_course(self, course: RunCourse, discard: Discard, attempt: Attempt, device: str) -> RunCourse | None:
         if not self.allows_repeats or course.place is RunPlace.IN_PLACE:
@@ -211,6 +255,7 @@ class RepeatPolicy:
         reason, may_stay = discard.reason, course.stays < SAME_PLACE_MAX
         if reason is DiscardReason.CONFLICT:
             is_harmless = all(self.file_uses.get(path) in (FileUse.APPEND, FileUse.CREATE) for path in discard.paths)
+            is_harmless |= bool(attempt.observations and attempt.observations.was_stopped)  # it will hardly recur
             if course.place is RunPlace.ALONE:
                 return RunPlace.ALONE if course.has_company else RunPlace.IN_PLACE
             return course.place if is_harmless and may_stay else RunPlace.ALONE

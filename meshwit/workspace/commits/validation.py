@@ -423,9 +423,9 @@ class _Validation:
             return None if current.has_result else FileAction.PUT
         is_in_use = attempt.has_connected and (current.has_other_names or current.is_being_written)
         is_rewritten = change.kind is now.kind is EntryKind.FILE and change.source in (path, b"") and not change.same_as
-        if is_rewritten and (path in attempt.locked or (is_in_use and change.source)) and attempt.is_finished:
-            if self._is_unchanged(path) or not self._may_have_read(path):
-                return FileAction.REWRITE
+        keeps_inode = is_rewritten and (path in attempt.locked or (is_in_use and change.source))
+        if keeps_inode and attempt.is_finished and (self._is_unchanged(path) or not self._may_have_read(path)):
+            return FileAction.REWRITE
         if self._is_unchanged(path):
             # Independent runs that write to one name would lose all results but the last, so both versions are kept.
             is_rival = is_overwrite and current.is_from_job and not self._follows_other_runs

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO, Final, NamedTuple
 
 import msgspec
 
@@ -36,6 +36,7 @@ from meshwit.workspace.copies.path_traces import TypedPaths
 from meshwit.workspace.copies.placeholders import (
     OLD_ACCESS_NS,
     OLD_CHANGE_NS,
+    UNREAD_NS,
     AccessRecording,
     Placeholders,
     make_guard,
@@ -66,6 +67,20 @@ DIGESTED_BYTES_MAX: Final = 16_000_000
 """A larger file is compared with its original, since another version hardly shares so long a start by chance."""
 _CHUNK_BYTES: Final = 1 << 20
 _ADDED_LENGTH: Final = 40
+
+
+class CopyProgress(NamedTuple):
+    """What a run that goes on has done to its copy.
+
+    Attributes:
+        has_missed: it has used something that the copy lacks.
+        updated: the files that it has read and changed.
+        unchanged: the paths that are as they were laid out.
+    """
+
+    has_missed: bool
+    updated: list[bytes]
+    unchanged: set[bytes]
 
 
 class Workspace:
@@ -325,6 +340,24 @@ class Workspace:
                 watch(stop_run)
 
             yield on_start
+
+    def inspect(self) -> CopyProgress:
+        """Look at the copy while a run works there, without listing a folder. `collect` finds all that this does."""
+        has_left = self._parents is not None and not self._has_outside and self._parents.find_use()
+        has_missed = bool(self._placeholders.missed or os.listdir(self.private / GUARD_TARGETS) or has_left)
+        updated, unchanged = [], set()
+        for path, laid in self._placed.copy().items():
+            status = status_of(self._locations.locate(path))
+            if status and stamp_of(status) == laid.stamp and not self._is_used_decoy(path, laid):
+                unchanged.add(path)
+            elif laid.entry.kind is EntryKind.OMITTED:
+                has_missed |= laid.is_guard or not self._source
+            elif status and laid.entry.kind is EntryKind.FILE and status.st_atime_ns > UNREAD_NS:
+                updated.append(path)
+        for status in filter(None, (status_of(self._locations.locate(path)) for path in self._watched)):
+            is_recorded = self.recording.folders if stat.S_ISDIR(status.st_mode) else self.recording.files
+            has_missed |= is_recorded and status.st_atime_ns > UNREAD_NS
+        return CopyProgress(has_missed, updated, unchanged)
 
     def collect(
         self,

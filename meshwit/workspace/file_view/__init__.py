@@ -15,7 +15,8 @@ When the task ends, `layer_changes` turns the layer into entries. They go to `wo
 Invariants:
 
 - Only a commit changes the caller's files. So an attempt can be dropped at any time, and leaves nothing but the files
-  that the user has declared live. That holds until it connects to another program; see `connections`. A training is the exception: its view *writes through*, committing each closed file.
+  that the user has declared live. That holds until it connects to another program; see `connections`. A training
+  is the exception: its view *writes through*, committing each closed file.
 - Each version of a file has its own inode and its own blocks. Neither the kernel's pages nor the block cache can
   therefore be stale; only the mapping from a name to a version can.
 - The kernel's names for data expire between tasks, so each task looks up all that it uses, and is observed. Names of
@@ -24,7 +25,7 @@ Invariants:
 
 Threads. One thread answers the kernel, one request at a time, with the view's lock held. The task's driver takes that
 lock to begin and to finish a task. It makes names expire without the lock, since the kernel then waits for requests.
-With live paths, a timer thread takes the lock to send logs. Further threads answer the calls that the kernel holds back.
+With live paths, a timer thread takes the lock to send logs. Further threads answer the calls that are held back.
 
 Failures. An `OSError` is one that the program would also have got at the caller, so the program receives it. Anything
 else is a `ViewFaultError`: the request fails with EIO, and the fault goes into the observations. The attempt then does

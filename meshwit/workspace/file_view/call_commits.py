@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.attempts.causes import Discard, DiscardReason
 from meshwit.blob import BlobSource
 from meshwit.system.mounting.file_locks import hold_file_locks
 from meshwit.workspace.ahead.call_changes import CallChanges
@@ -21,7 +22,7 @@ from meshwit.workspace.ahead.relocation import move_changes, move_observations
 from meshwit.workspace.attempt_log import AttemptLog
 from meshwit.workspace.commits.destination import AppliedAttempt, Destination
 from meshwit.workspace.commits.outdated_inputs import JobChanges, check_inputs
-from meshwit.workspace.commits.validation import Attempt, Discard, DiscardReason, describe_conflict
+from meshwit.workspace.commits.validation import Attempt, describe_conflict
 from meshwit.workspace.entries import EntryKind
 from meshwit.workspace.file_view.caller_files import CallerFiles
 from meshwit.workspace.file_view.queries import CommitChanges, CommitStage, ViewFaultError

@@ -8,7 +8,7 @@ unmounted, and to obey `pycall.worker.viewed_calls` or the template:
     ("write-through", whether)                          -> ("switched",)
     ("list-read",)                                      -> ("read", the files that the call has read so far)
     ("report", an encoded CallReport)                   -> ("reported",)
-    ("discard",)                                        -> ("discarded", the `Discard.detail` of a fault or None)
+    ("discard",)                                        -> ("discarded", an encoded fault or None)
     ("finish", CallEnd as a tuple)                      -> ("finished", an encoded fault or None, CallStamps, whether
                                                             the call waits in the `CommitQueue`, whether it connected)
     ("batch", the words of its calls by position)       -> ("noted",)
@@ -147,7 +147,7 @@ class _CallServer:
         self._flag[0] = NEEDS_COMMIT | HOLDS_SOCKET
 
     def _check_held_socket(self) -> bool:
-        """Before a call: let it count as connected if its process still has a connection. Returns whether it may run."""
+        """Before a call: let it count as connected if its process has a connection. Returns whether it may run."""
         guard = self.view.guard
         assert guard is not None
         guard.disown()
@@ -179,7 +179,7 @@ class _CallServer:
                 return "read", self.view.list_read()
             case ("discard",):
                 fault = self._discard()
-                return "discarded", fault and fault.detail
+                return "discarded", fault and _encode_fault(fault)
             case ("batch", dict(words)):
                 self._begin_batch(words)
                 return ("noted",)

@@ -437,6 +437,10 @@ class MountedView:
         """Note that the running attempt does not count."""
         self._layer.record.fail(fault)
 
+    def note_connection(self) -> None:
+        """Note that the task has connected, if there is no `guard`. Its files are then kept even after a fault."""
+        self._layer.record.observed.has_connected = True
+
     def list_read(self) -> list[bytes]:
         """Return the files that the task has read so far."""
         with self._lock:

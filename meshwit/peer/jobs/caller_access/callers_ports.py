@@ -18,8 +18,7 @@ async def means_caller(job: RunningJob, port: int, listener: int, *, has_home: b
         listener: see `find_listener`, on the task's device.
         has_home: the caller's device runs tasks too. A job that keeps away from it may mean a service of its workers.
     """
-    stand_in = job.folder_setup and await asyncio.to_thread(find_stand_in, Path(job.folder_setup.folder))
-    if stand_in:
+    if job.folder_setup and (stand_in := await asyncio.to_thread(find_stand_in, Path(job.folder_setup.folder))):
         ports = msgspec.msgpack.decode(stand_in.profile, type=CallerProfile).ports if stand_in.profile else None
         return ports is None or port in ports
     if listener and not has_home:

@@ -93,6 +93,11 @@ class ItemLog:
         items = self._open.get(step.number)
         return items.key(index) if items and index in items.labels else None
 
+    def find_name(self, step: StepRun, index: int) -> str:
+        """Return what the caller of a stream calls an unsettled item; empty if it has not named it."""
+        label = items.labels.get(index) if (items := self._open.get(step.number)) else None
+        return label.text if label else ""
+
     def printed(self, step: StepRun, index: int, text: str) -> None:
         """Keep the end of an item's output. That of failed items stays longest."""
         if (items := self._open.get(step.number)) and 0 <= index < step.total and self._is_listed(items, index):

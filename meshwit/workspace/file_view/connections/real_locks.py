@@ -41,7 +41,7 @@ from meshwit.workspace.paths import display_path
 BUSY_S: Final = 5.0
 """A call that would not wait does so this long. A real lock is held for round trips, where a local one takes no time."""
 CHECK_S: Final = 10.0
-"""A task that has locked a file before its first connection waits this long for the real lock, and is then stopped."""
+"""A task with a lock from before its first connection waits this long for the real one, and is then stopped."""
 UPGRADE_S: Final = 0.1
 """How long a shared lock keeps the real one. If lower, more upgrades fail as busy. If higher, readers wait longer."""
 UPGRADES_EXPECTED: Final = 4
@@ -109,7 +109,7 @@ class RealLocks:
         return partial(self._answer, call, path)
 
     def list_private(self) -> list[bytes]:
-        """Before the first connection: the data that the task has locked exclusively, and still holds or has changed."""
+        """Before the first connection: the data that the task has locked exclusively, and holds or has changed."""
         if not self._exclusive:
             return []
         locks = self._look(self._exclusive).locks

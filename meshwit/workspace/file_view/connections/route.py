@@ -35,7 +35,6 @@ class CallerRoute:
         is_remote: the view is on another device than the caller's.
 
     Attributes:
-        key: see `ConnectionClaim`.
         journal, title: see `CommitChanges`.
         accepts_stale: the task cannot be repeated, so its reads are not checked.
         claim_directly: takes the place of the peer for claims.
@@ -44,10 +43,10 @@ class CallerRoute:
 
     def __init__(self, link: PeerLink | None, store: BlobSource, process: int, *, is_remote: bool) -> None:
         self.store = store
-        self.key, self.journal, self.title, self.accepts_stale = b"", "", "", False
+        self.journal, self.title, self.accepts_stale = "", "", False
         self.claim_directly: ClaimConnection | None = None
         self.before_commit: Callable[[], None] = lambda: None
-        self._access, self._process, self._is_remote = link and link.access, process, is_remote
+        self._access, self._process, self._is_remote = link.access if link else None, process, is_remote
         self._owner = secrets.token_bytes(8)
 
     @cached_property
@@ -75,7 +74,6 @@ class CallerRoute:
 
     def claim(self, claim: ConnectionClaim) -> None:
         """Raise if the leader refuses a claim."""
-        claim = msgspec.structs.replace(claim, key=self.key)
         if self.claim_directly is None:
             self._link.ask(ClaimTask(self._process, claim))
         elif refusal := self.claim_directly(claim):

@@ -11,11 +11,12 @@ from msgspec.structs import replace
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.attempts.causes import Discard
 from meshwit.blob import BlobSource
 from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.journal_folders import hold_lock, journal_path, lock_path
 from meshwit.workspace.commits.record_merging import RecordMerger
-from meshwit.workspace.commits.validation import Attempt, Discard
+from meshwit.workspace.commits.validation import Attempt
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.file_view.call_commits import observe_now
 from meshwit.workspace.file_view.queries import ViewFaultError

@@ -1,0 +1,206 @@
+"""Checks a run in a copy before its first connection, on Linux."""
+
+import contextlib
+import errno
+import fcntl
+import os
+import stat
+import sys
+import threading
+from collections.abc import Callable
+from functools import cache, partial
+from typing import TYPE_CHECKING, Final
+
+assert sys.platform == "linux" or not TYPE_CHECKING
+
+from meshwit.attempts.causes import Discard, DiscardReason
+from meshwit.attempts.claims import PATHS_MAX, ClaimKind, ConnectionClaim
+from meshwit.programs.connections.run_claims import RunClaims
+from meshwit.system.connections import find_listener, is_another_program, list_family
+from meshwit.system.mounting import launcher
+from meshwit.system.mounting.file_locks import list_open_files
+from meshwit.system.mounting.intercepted_calls import (
+    CallHandlers,
+    ConnectCall,
+    LockCall,
+    SlowAnswer,
+    answer_calls,
+    answer_elsewhere,
+)
+from meshwit.workspace.copies.folder_copy import CopyProgress
+from meshwit.workspace.path_kinds import name_database
+from meshwit.workspace.paths import display_path
+
+LEFTOVERS_S: Final = 0.1
+"""A process that is still there this long after its run has ended is a server, such as gpg-agent."""
+
+
+@cache
+def can_intercept() -> bool:
+    """Whether the kernel lets this process hold back the calls of others. Within a run, it does not."""
+    found = []
+
+    def probe() -> None:
+        with contextlib.suppress(OSError):
+            os.close(_install_filter())
+            found.append(True)
+
+    (thread := threading.Thread(target=probe)).start()
+    thread.join()
+    return bool(found)
+
+
+def _install_filter() -> int:
+    kinds = launcher.CONNECTIONS | launcher.APPENDS
+    if os.geteuid() == 0:
+        with contextlib.suppress(PermissionError):
+            return launcher.install_filter(kinds)
+    launcher.forgo_privileges()
+    return launcher.install_filter(kinds | launcher.PROGRAMS)
+
+
+class CopyGuard:
+    """Guards one run. Close it after that.
+
+    Args:
+        folder: the copy.
+        inspect: returns what the run has done to the copy so far.
+        is_remote: `localhost` is not the caller's device.
+        may_be_stale: see `ConnectionClaim`.
+
+    Attributes:
+        appended: the paths in the copy that the run has opened to append.
+        privileged: a program that the run has tried to start, and that would have gained privileges.
+    """
+
+    def __init__(
+        self,
+        claims: RunClaims,
+        folder: os.PathLike[str],
+        inspect: Callable[[], CopyProgress],
+        *,
+        is_remote: bool,
+        may_be_stale: bool,
+    ) -> None:
+        self._stop_run: Callable[[], None] = lambda: None
+        self.appended: set[bytes] = set()
+        self.privileged = b""
+        self._claims, self._inspect = claims, inspect
+        self._is_remote, self._may_be_stale = is_remote, may_be_stale
+        self._inside = os.path.realpath(os.fsencode(folder)) + b"/"
+        self._locked: set[bytes] = set()
+        self._reported: set[bytes] = set()
+        self._checked_ports: set[int] = set()
+        self._checking, self._has_ended = threading.Lock(), False
+        self._installed, self._notifications = threading.Event(), -1
+        # A thread that is started by the guarded one would wait for its own answers.
+        self._server = threading.Thread(target=self._serve, name="meshwit-calls", daemon=True)
+        self._server.start()
+
+    def install(self) -> None:
+        """Guard all that the calling thread starts, for good. Raises OSError."""
+        self._notifications = _install_filter()
+        self._installed.set()
+
+    def note_start(self, stop_run: Callable[[], None]) -> None:
+        """Take the way to kill the run, which may have been refused something already."""
+        self._stop_run = stop_run
+        if self._claims.refusal:
+            self._stop(None)
+
+    def close(self) -> None:
+        """Let the processes that have outlived the run go on unchecked."""
+        with self._checking:
+            self._has_ended = True
+        self._installed.set()
+        self._server.join(LEFTOVERS_S)
+        if self._notifications >= 0:
+            if self._server.is_alive():  # without an answer, their calls would fail once this process has ended
+                answer_elsewhere(self._notifications)
+            os.close(self._notifications)
+
+    def _serve(self) -> None:
+        self._installed.wait()
+        handlers = CallHandlers(
+            self._may_connect, self._note_lock, note_append=self._note_append, may_start=self._may_start
+        )
+        if self._notifications >= 0:
+            answer_calls(os.dup(self._notifications), handlers)
+
+    def _shorten(self, path: bytes) -> bytes:
+        """Return a path relative to the copy; empty if it is outside."""
+        path = os.path.normpath(path)
+        return path[len(self._inside) :] if path.startswith(self._inside) else b""
+
+    def _note_append(self, path: bytes) -> None:
+        self.appended.update(filter(None, [self._shorten(path)]))
+
+    def _may_start(self, path: bytes) -> bool:
+        if self._has_ended or not _gains_privileges(path):
+            return True
+        self.privileged = path
+        detail = f"started {display_path(path)}, which needs privileges"
+        return self._claims.has_connected or self._stop(Discard(DiscardReason.PRIVILEGES, detail))
+
+    def _may_connect(self, call: ConnectCall) -> bool:
+        server, claims = call.server, self._claims
+        with self._checking:
+            if claims.refusal and not claims.has_connected:
+                return False
+            is_new_port = self._is_remote and server.is_localhost and server.port not in self._checked_ports
+            if self._has_ended or (claims.has_connected and not is_new_port):
+                return True
+            is_another = is_another_program(server, os.getpid())
+            # The run may have started a server of its own, on a port that is taken on the caller's device.
+            if is_new_port and (is_another or not find_listener(server.port)):
+                claim = ConnectionClaim(ClaimKind.PORT, port=server.port, listener=find_listener(server.port))
+                if refusal := claims.send(claim):
+                    return self._stop(refusal)
+                self._checked_ports.add(server.port)
+            return claims.has_connected or not is_another or self._check()
+
+    def _check(self) -> bool:
+        progress = self._inspect()
+        if progress.has_missed:
+            return self._stop(Discard(DiscardReason.UNSENT, "used more than was in its copy"))
+        examined = {self._inside + path + ending for path in self._locked for ending in (b"", b"-shm")}
+        locks = list_open_files(list_family(os.getpid())[1:], examined).locks if examined else {}
+        held = {name_database(self._shorten(path)) for path, is_exclusive in locks.items() if is_exclusive}
+        written = (path for path in self._locked if path not in progress.unchanged and self._has_content(path))
+        self._reported = {*held, *written, *(set(progress.updated) - self.appended)}
+        claim = ConnectionClaim(shared=sorted(self._reported)[:PATHS_MAX], may_be_stale=self._may_be_stale)
+        return self._claims.connect(claim) or self._stop(None)
+
+    def _has_content(self, path: bytes) -> bool:
+        with contextlib.suppress(OSError):
+            return os.path.isfile(self._inside + path) and os.path.getsize(self._inside + path) > 0
+        return False
+
+    def _stop(self, refusal: Discard | None) -> bool:
+        """End the attempt, unless it has connected. Returns False, which refuses the call."""
+        self._claims.refusal = self._claims.refusal or refusal
+        if not self._claims.has_connected:
+            self._stop_run()
+        return False
+
+    def _note_lock(self, call: LockCall) -> SlowAnswer | None:
+        path = name_database(self._shorten(call.path))
+        if call.kind != fcntl.LOCK_EX or not path or path in self._reported or self._has_ended:
+            return None
+        self._locked.add(path)
+        return partial(self._await_lock, path) if self._claims.has_connected else None
+
+    def _await_lock(self, path: bytes) -> int:
+        if not self._claims.connect(ConnectionClaim(ClaimKind.LOCKING, [path])):
+            return errno.ENOLCK
+        self._reported.add(path)
+        return 0
+
+
+def _gains_privileges(program: bytes) -> bool:
+    with contextlib.suppress(OSError):
+        status = os.stat(program)
+        sets_user = status.st_mode & stat.S_ISUID and status.st_uid != os.geteuid()
+        sets_group = status.st_mode & stat.S_ISGID and status.st_gid not in (os.getegid(), *os.getgroups())
+        return bool(os.geteuid() and (sets_user or sets_group or os.getxattr(program, "security.capability")))
+    return False
