@@ -4,8 +4,8 @@ A gate names the devices that must get work. Tasks on any other device, such as 
 task has passed it and ended on each named one. They keep their slots busy meanwhile, so nothing is taken back. The job
 needs more tasks than those slots, so give the devices a fixed number with `--slots`.
 
-Tasks reach a gate by TCP, because meshwit would react to a file that they share. A flag is simpler: a task waits
-until the test raises it on that device.
+Tasks reach a gate by UDP, because meshwit would react to a connection, and to a file that they share. A flag is simpler:
+a task waits until the test raises it on that device.
 """
 
 import contextlib
@@ -13,6 +13,7 @@ import itertools
 import socket
 import socketserver
 import threading
+import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
@@ -25,7 +26,7 @@ def gated(function):
     (address, port), key = os.environ["TEST_GATES"].split(), uuid.uuid4().hex
 
     def call(*arguments):
-        with socket.socket() as connection:
+        with socket.socket(type=socket.SOCK_DGRAM) as connection:
             connection.connect((address, int(port)))
             connection.sendall(f"{key} d1\\n".encode())
             connection.recv(1)
@@ -45,25 +46,24 @@ def map_until_refused(executor, function, inputs):
     return results
 """
 """The same for a function that d1 cannot even load, so that it would never reach a gate."""
-_SCRIPT = """printf -v file '\\057dev\\057tcp\\057{}\\057{}'; exec 9<> $file; echo {} >&9; read <&9; exec "$@"\n"""
+_SCRIPT = """printf -v file '\\057dev\\057udp\\057{}\\057{}'; exec 9<> $file; echo {} >&9; read <&9; exec "$@"\n"""
 """The slashes are escaped, because a program that names a path outside its folder stays on the caller's device."""
 
 
-class Gates(socketserver.ThreadingTCPServer):
-    """Serves the gates of a test. A task sends a gate's key and devices, and stays connected until it ends.
+class Gates(socketserver.ThreadingUDPServer):
+    """Serves the gates of a test. A task sends a gate's key and devices, and keeps its socket open until it ends.
 
     Attributes:
         missed: the devices that a task has waited for in vain.
     """
 
     daemon_threads = True
-    request_queue_size = socket.SOMAXCONN
 
     def __init__(self, devices: Sequence[Device]) -> None:
         with devices[0].host.entered():
             super().__init__((devices[0].host.address, 0), socketserver.BaseRequestHandler)
         self.missed: set[str] = set()
-        self._names = {device.host.address: device.name for device in devices}
+        self._devices = {device.host.address: device for device in devices}
         self._numbers = itertools.count(1)
         self._changed = threading.Condition()
         self._open: set[str] = set()
@@ -85,18 +85,16 @@ class Gates(socketserver.ThreadingTCPServer):
             self._open.add(gate.split()[-1])
             self._changed.notify_all()
 
-    def finish_request(self, request: socket.socket, client_address: tuple[str, int]) -> None:
-        with contextlib.suppress(ConnectionError), request.makefile() as lines:
-            if not (words := lines.readline().split()):
-                return
-            key, device = words[0], self._names[client_address[0]]
-            self._admit(key, device, Counter(words[1:]))
-            with contextlib.suppress(ConnectionError):
-                request.sendall(b"\n")
-                lines.read()
-            with self._changed:
-                self._ended[key][device] += 1
-                self._changed.notify_all()
+    def finish_request(self, request: tuple[bytes, socket.socket], client_address: tuple[str, int]) -> None:
+        (key, *wanted), device = request[0].decode().split(), self._devices[client_address[0]]
+        self._admit(key, device.name, Counter(wanted))
+        with contextlib.suppress(OSError):  # the test has ended
+            self.socket.sendto(b"\n", client_address)
+            while key not in self._open and _has_udp_port(device, client_address[1]):
+                time.sleep(0.02)
+        with self._changed:
+            self._ended[key][device.name] += 1
+            self._changed.notify_all()
 
     def _admit(self, key: str, device: str, wanted: Counter[str]) -> None:
         def find_awaited() -> set[str]:
@@ -110,6 +108,11 @@ class Gates(socketserver.ThreadingTCPServer):
             if not self._changed.wait_for(lambda: key in self._open or not find_awaited(), PATIENCE_S):
                 self.missed |= find_awaited()
                 self._open.add(key)
+
+
+def _has_udp_port(device: Device, port: int) -> bool:
+    with device.host.entered(), open("/proc/thread-self/net/udp") as table:
+        return any(line.split()[1].endswith(f":{port:04X}") for line in table)
 
 
 @contextlib.contextmanager

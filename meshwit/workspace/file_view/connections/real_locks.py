@@ -39,9 +39,9 @@ from meshwit.workspace.path_kinds import name_database
 from meshwit.workspace.paths import display_path
 
 BUSY_S: Final = 5.0
-"""A call that would not wait does so this long. A real lock is held for round trips, where a local one takes no time."""
+"""A call that would not wait does so this long. A real lock is held for round trips, a local one for microseconds."""
 CHECK_S: Final = 10.0
-"""A task with a lock from before its first connection waits this long for the real one, and is then stopped."""
+"""A task with a lock from before its first connection waits this long for the real one, and is stopped."""
 UPGRADE_S: Final = 0.1
 """How long a shared lock keeps the real one. If lower, more upgrades fail as busy. If higher, readers wait longer."""
 UPGRADES_EXPECTED: Final = 4
