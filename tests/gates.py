@@ -4,8 +4,8 @@ A gate names the devices that must get work. Tasks on any other device, such as 
 task has passed it and ended on each named one. They keep their slots busy meanwhile, so nothing is taken back. The job
 needs more tasks than those slots, so give the devices a fixed number with `--slots`.
 
-Tasks reach a gate by UDP, because meshwit would react to a connection, and to a file that they share. A flag is simpler:
-a task waits until the test raises it on that device.
+Tasks reach a gate by UDP, because meshwit would react to a connection, and to a file that they share. A flag is
+simpler: a task waits until the test raises it on that device.
 """
 
 import contextlib

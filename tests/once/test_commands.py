@@ -117,7 +117,8 @@ def test_localhost_is_the_callers(shell, hosts, host):
 @pytest.mark.parametrize(
     "command",
     [
-        'curl -sS -H "Key: $TRACKING_KEY" -d {} $URL/meet/4; mkdir -p runs/{}; echo {} > runs/{}/log; ln -sfn {} runs/latest',
+        'curl -sS -H "Key: $TRACKING_KEY" -d {} $URL/meet/4; mkdir -p runs/{}; '
+        "echo {} > runs/{}/log; ln -sfn {} runs/latest",
         "mkdir -p downloads; curl -sS -d {} -o downloads/{} $URL/meet/4",
         "python steps.py select {}; curl -sS -d {} $URL/meet/4; python steps.py select {}",
     ],
@@ -131,7 +132,8 @@ def test_independent_runs_use_all_devices_side_by_side(shell, server, command):
 
 def test_a_server_within_the_run_is_no_other_program(shell):
     (shell.folder / "own.py").write_text(
-        "import socket\nwith socket.create_server(('127.0.0.1', 0)) as s, socket.create_connection(s.getsockname()): pass"
+        "import socket\nwith socket.create_server(('127.0.0.1', 0)) as own:\n"
+        "    socket.create_connection(own.getsockname()).close()\n"
     )
     shell("each 'n=$(cat count.txt); python own.py; sleep 0.3; echo $((n + 1)) > count.txt # {}' ::: $(seq 4)")
     assert read_results(shell)["count.txt"] == [b"4"]

@@ -60,6 +60,7 @@ class _LockedFile:
 
     Attributes:
         is_held: its real lock is.
+        is_outdated: the real one came too late to show the current version, since the task had a shared lock.
         is_changing: it has changed while the task had it open, or the task has changed it.
         was_exclusive: the task has had an exclusive lock since the real one was taken.
         takers: when the threads were answered that may not have their locks yet.
@@ -67,6 +68,7 @@ class _LockedFile:
     """
 
     is_held: bool = False
+    is_outdated: bool = False
     is_changing: bool = False
     was_exclusive: bool = False
     shared_left: int = UPGRADES_EXPECTED
@@ -187,7 +189,7 @@ class RealLocks:
         is_exclusive = call.kind == fcntl.LOCK_EX
         if is_exclusive:
             file.shared_left = UPGRADES_EXPECTED
-        if file.is_held or not (is_exclusive or self._may_upgrade(call, file)):
+        if (file.is_held and not file.is_outdated) or not (is_exclusive or self._may_upgrade(call, file)):
             file.was_exclusive |= is_exclusive
             return 0
         with self._mutex:
@@ -201,11 +203,11 @@ class RealLocks:
                 route.unlock([path])
                 return errno.EINTR
             file.is_held, file.was_exclusive, file.taken_at = True, is_exclusive, time.monotonic()
-            is_upgrade = path in self._look([path]).locks
-            if is_upgrade and not self._syncs.is_current(path):
-                file.is_changing = True
-                if not call.waits:  # what it has read under its shared lock is outdated
-                    return errno.EAGAIN if is_exclusive else 0
+            has_missed_change = path in self._look([path]).locks and not self._syncs.is_current(path)
+            file.is_changing |= has_missed_change
+            file.is_outdated = has_missed_change and not call.waits
+            if file.is_outdated:
+                return errno.EAGAIN if is_exclusive else 0
             self._sync(route, [])
             if call.path == path:
                 file.is_changing |= self._syncs.renew(path, b"/proc/%d/fd/%d" % (call.thread, call.descriptor))
