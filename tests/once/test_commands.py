@@ -145,7 +145,7 @@ def test_scripts_and_detached_jobs_follow_the_rule(shell, server, start, steps):
     if start == "run":
         call = f'Program.Run("python steps.py {steps}", n)'
         (shell.folder / "job.wit").write_text(
-            f"Job:Once() {{ rows = Grid.ForEach(n in [1, 2, 3, 4, 5, 6]) => {call}; }}"
+            f"Job:Once() {{ MapCollection:rows = Grid.ForEach(n in [1, 2, 3, 4, 5, 6]) => {call}; }}"
         )
         shell("meshwit run job.wit")
     else:

@@ -1,0 +1,151 @@
+"""A Python call that connects to another program runs once. The standard pools give the expected values."""
+
+import contextlib
+import os
+import textwrap
+import time
+from pathlib import Path
+
+import psutil
+import pytest
+
+from tests.mesh.devices import wait_for
+from tests.once.jobs import each_once, read_results
+
+pytestmark = pytest.mark.long
+POSTS = {
+    "socket": "steps.post(item)",
+    "urllib": "urllib.request.urlopen(os.environ['URL'], str(item).encode()).close()",
+    "program": "subprocess.run(['curl', '-sS', '-d', str(item), os.environ['URL']], check=True)",
+    "kept connection": "kept().request('POST', '/', str(item)); kept().getresponse().read()",
+}
+PROGRAM = """\
+import functools, http.client, meshwit, netrc, os, steps, subprocess, time, urllib.request
+
+@functools.cache
+def kept():
+    return http.client.HTTPConnection(os.environ["URL"].removeprefix("http://"))
+
+def call(item):
+{}
+
+if __name__ == "__main__":
+{}
+"""
+
+
+def start_program(shell, call, main):
+    parts = (textwrap.indent(textwrap.dedent(part).strip(), "    ") for part in (call, main))
+    (shell.folder / "main.py").write_text(PROGRAM.format(*parts))
+    return shell.start("python main.py")
+
+
+def run_program(shell, call, main):
+    return shell.finish(start_program(shell, call, main))
+
+
+@pytest.mark.main_path
+@pytest.mark.parametrize("post", POSTS)
+def test_a_slow_call_is_not_duplicated(shell, server, post):
+    call = f"{POSTS[post]}\ntime.sleep(2 if item % 50 == 0 else 0.01)"
+    run_program(shell, call, "for start in range(1, 200, 50): list(meshwit.map(call, range(start, start + 50)))")
+    assert server.posts == each_once(200)
+
+
+@pytest.mark.parametrize("before", ["netrc.netrc()", "steps.read_credentials(item)", "os.listdir(os.environ['HOME'])"])
+def test_an_attempt_that_is_lost_does_not_connect(shell, server, before):
+    call = f"""
+        try:
+            {before}
+        except OSError:
+            pass
+        steps.post(item)
+        time.sleep(0.2)
+    """
+    run_program(shell, call, "list(meshwit.map(call, range(1, 25)))")
+    assert server.posts == each_once(24)
+
+
+@pytest.mark.parametrize("ending", ["raise ValueError(item)", "os._exit(3)", "import a_missing_module"])
+def test_a_failure_after_a_connection_counts(shell, server, ending):
+    main = """
+        with meshwit.Executor() as executor:
+            futures = [executor.submit(call, item) for item in range(1, 13)]
+        assert all(future.exception() for future in futures)
+    """
+    run_program(shell, f"steps.post(item)\ntime.sleep(0.3)\n{ending}", main)
+    assert server.posts == each_once(12)
+
+
+@pytest.mark.parametrize("lost", [0, 1], ids=["caller", "worker"])
+def test_packet_loss_repeats_nothing(shell, server, hosts, lost):
+    program = start_program(shell, "steps.post(item)\ntime.sleep(1)", "list(meshwit.map(call, range(1, 21)))")
+    wait_for(lambda: len(server.senders) == 2, "both devices post")
+    host = hosts[1][lost].host
+    host.run(["nft", "add table inet loss { chain in { type filter hook input priority 0; iif != lo drop; }; }"])
+    time.sleep(3)
+    host.run(["nft", "delete table inet loss"])
+    shell.finish(program)
+    assert server.posts == each_once(20)
+
+
+@pytest.mark.parametrize("where", ["", "'not home'"])
+@pytest.mark.parametrize("steps", ["post,insert", "insert,post", "lock_file,post", "post,lock_server,append"])
+def test_calls_that_lock_what_they_share_lose_nothing(make_shell, server, steps, where):
+    shell = make_shell()
+    shell(f"python calls.py stall,{steps} 12 {where}")
+    results = read_results(shell)
+    assert server.posts == each_once(12)
+    assert server.counter + len(results["rows.db"]) + int(*results["count.txt"]) == 12
+
+
+def is_view_server(process):
+    return any(os.readlink(link) == "/dev/fuse" for link in Path(f"/proc/{process.pid}/fd").iterdir())
+
+
+def is_worker_in_view(process):
+    return os.readlink(f"/proc/{process.pid}/cwd").rpartition("/")[2].startswith("job")
+
+
+@pytest.mark.parametrize("victim", ["view server", "worker process"])
+@pytest.mark.parametrize("change", ["os.mkdir(f'out{item}')", "steps.append(item); open(f'out{item}', 'x').close()"])
+def test_changes_are_applied_once_if_a_process_is_killed(make_shell, hosts, change, victim):
+    shell, worker = make_shell(), hosts[1][1]
+    main = """
+        with meshwit.Executor(requires="not home") as executor:
+            futures = {item: executor.submit(call, item) for item in range(1, 121)}
+        print(*(item for item, future in futures.items() if not future.exception()))
+    """
+    program = start_program(shell, f"{change}\ntime.sleep(0.02)", main)
+    for count in (10, 40, 70):
+        wait_for(
+            lambda count=count: len(list(shell.folder.glob("out*"))) >= count or program.poll() is not None, "outputs"
+        )
+        for process in psutil.Process(worker.peer.pid).children(recursive=True):
+            with contextlib.suppress(psutil.Error, OSError):
+                if is_view_server(process) if victim == "view server" else is_worker_in_view(process):
+                    process.kill()
+    succeeded = shell.finish(program).stdout.split()
+    assert sorted(path.name for path in shell.folder.glob("out*")) == sorted(f"out{item}" for item in succeeded)
+    assert read_results(shell)["log.txt"] == (sorted(map(str.encode, succeeded)) if "append" in change else [])
+
+
+@pytest.mark.parametrize("ending", ["return 1", 'raise ValueError("bad")'])
+def test_the_activity_of_a_controller_runs_once(shell, server, ending):
+    (shell.folder / "upload.py").write_text(
+        f"""\
+import time, urllib.request
+from meshwit.plugins import Controller, Int, String, activity
+
+class Upload(Controller):
+    @activity
+    def Send(self, url: String, item: Int) -> Int:
+        urllib.request.urlopen(url, str(item).encode()).close()
+        time.sleep(3 if item == 30 else 0.1)
+        {ending}
+"""
+    )
+    step = f'Grid.ForEach(n in Int.Range(1, 31), ProcessingOptions(OnError: "Skip")) => Upload.Send("{server.url}", n)'
+    (shell.folder / "job.wit").write_text(f"Job:Once() {{ IntCollection:sent = {step}; }}")
+    shell("meshwit run job.wit --controller upload.py", None)
+    assert server.posts == each_once(30)
