@@ -14,6 +14,11 @@ PATHS_MAX: Final = 1000
 REMEMBERED_MAX: Final = 100_000
 """A job forgets the oldest paths beyond these. One that its tasks share is reported again and again."""
 
+PASSED_BYTES_MAX: Final = 10**7
+"""The limit for the files that an attempt in a copy passes on. Beyond it, the next one fails if it changes them too."""
+
+type PassedFiles = Annotated[dict[bytes, bytes], msgspec.Meta(max_length=PATHS_MAX)]
+"""Contents by their paths."""
 type _Paths = Annotated[list[bytes], msgspec.Meta(max_length=PATHS_MAX)]
 
 
@@ -32,6 +37,8 @@ class ClaimKind(enum.IntEnum):
     """It has connected before, and has more to report."""
     LOCKING = 5
     """It has connected before, and is about to lock a file in its copy. The lock lasts until the attempt ends."""
+    PASSING = 6
+    """It has ended, and passes the files that it has written to the next attempts that lock one."""
 
     @property
     def is_first(self) -> bool:
@@ -45,7 +52,7 @@ class ClaimKind(enum.IntEnum):
 
 
 class ConnectionClaim(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Asks the leader of a job whether an attempt may connect. The answer is None, or the `Discard` that stops it.
+    """Asks the leader of a job whether an attempt may connect.
 
     Attributes:
         shared: the data files that it has locked exclusively, or read and then changed, and the names that it has
@@ -55,6 +62,8 @@ class ConnectionClaim(msgspec.Struct, frozen=True, omit_defaults=True):
         port: the connection is to this port of `localhost`, which may mean the caller's device.
         listener: see `find_listener`, on the attempt's device.
         may_be_stale: it cannot compare its files with the caller's, so waiting for other attempts would not help it.
+        has_sqlite: it is a Python call without a view, which cannot change a database, and SQLite is loaded.
+        files: see `ClaimKind.PASSING`.
     """
 
     kind: ClaimKind = ClaimKind.PRIVATE
@@ -64,18 +73,29 @@ class ConnectionClaim(msgspec.Struct, frozen=True, omit_defaults=True):
     port: Annotated[int, msgspec.Meta(ge=0, lt=2**16)] = 0
     listener: int = 0
     may_be_stale: bool = False
+    has_sqlite: bool = False
+    files: PassedFiles = {}
 
 
-type ClaimConnection = Callable[[ConnectionClaim], Discard | None]
+class ClaimAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The leader's answer. The attempt must not go on if there is a `refusal`.
+
+    Attributes:
+        files: for `ClaimKind.LOCKING`, what earlier holders of locks have written.
+    """
+
+    refusal: Discard | None = None
+    files: PassedFiles = {}
+
+
+GRANTED: Final = ClaimAnswer()
+_MAY_CHANGE_DATABASE: Final = Discard(
+    DiscardReason.SHARED, "connects and uses SQLite, which needs a file view elsewhere"
+)
+
+
+type ClaimConnection = Callable[[ConnectionClaim], ClaimAnswer]
 """Sends a claim for the running attempt, and waits for the answer."""
-
-
-class Admission(enum.Enum):
-    """The answer to a claim that is not refused."""
-
-    GRANTED = enum.auto()
-    WAITS = enum.auto()
-    """Ask again when another attempt has ended."""
 
 
 class SharedFiles:
@@ -89,32 +109,49 @@ class SharedFiles:
         self.cause: Discard | None = None
         self._reporters: dict[bytes, Hashable] = {}
         self._connected: dict[Hashable, set[bytes]] = {}
+        self._passed: PassedFiles = {}
 
-    def admit(
-        self, attempt: Hashable, item: Hashable, claim: ConnectionClaim, *, has_home: bool
-    ) -> Admission | Discard:
-        """Judge a claim. With `has_home`, the caller's device can run the job."""
-        if claim.kind is ClaimKind.IN_PLACE:
-            return Admission.GRANTED
-        if claim.kind is ClaimKind.STARTING:
-            return Admission.WAITS if self.cause and self._connected.keys() - {attempt} else Admission.GRANTED
-        others = (paths for other, paths in self._connected.items() if other != attempt) if claim.shared else ()
-        in_use = sorted(path for paths in others for path in paths.intersection(claim.shared))
-        reported = [path for path in claim.shared if self._reporters.setdefault(path, item) != item]
+    def admit(self, attempt: Hashable, item: Hashable, claim: ConnectionClaim, *, has_home: bool) -> ClaimAnswer | None:
+        """Judge a claim. Returns None if it must be judged again when another attempt has ended.
+
+        Args:
+            has_home: the caller's device can run the job.
+        """
+        if claim.kind is ClaimKind.STARTING and self.cause and self._connected.keys() - {attempt}:
+            return None
+        if not claim.kind.is_private:
+            return GRANTED
+        if claim.kind is ClaimKind.PASSING:
+            passed = self._passed | claim.files
+            has_room = len(passed) <= PATHS_MAX and sum(map(len, passed.values())) <= PASSED_BYTES_MAX
+            self._passed = passed if has_room else claim.files
+            return GRANTED
+        in_use = self._note_shared(attempt, item, claim.shared)
+        if claim.has_sqlite and has_home:
+            self.cause = self.cause or _MAY_CHANGE_DATABASE
+        if claim.kind is ClaimKind.PRIVATE and self.cause and (has_home or claim.may_be_stale):
+            return ClaimAnswer(self.cause)
+        # Nobody waits for an attempt that has reported nothing, so this cannot deadlock.
+        if in_use and claim.kind is not ClaimKind.CONNECTED and not self._connected.get(attempt):
+            return None
+        self._connected.setdefault(attempt, set()).update(claim.shared, claim.folders)
+        if in_use:
+            return ClaimAnswer(describe_sharing(in_use[0]))
+        return ClaimAnswer(files=self._passed) if claim.kind is ClaimKind.LOCKING else GRANTED
+
+    def _note_shared(self, attempt: Hashable, item: Hashable, shared: list[bytes]) -> list[bytes]:
+        """Note what an attempt reports, and return those of the paths that another connected attempt is using."""
+        others = (paths for other, paths in self._connected.items() if other != attempt) if shared else ()
+        in_use = sorted(path for paths in others for path in paths.intersection(shared))
+        reported = [path for path in shared if self._reporters.setdefault(path, item) != item]
         while len(self._reporters) > REMEMBERED_MAX:
             del self._reporters[next(iter(self._reporters))]
         if contested := in_use or reported:
-            self.cause = self.cause or describe_sharing(contested[0])
-        if claim.kind is ClaimKind.PRIVATE and self.cause and (has_home or claim.may_be_stale):
-            return self.cause
-        # Nobody waits for an attempt that has reported nothing, so this cannot deadlock.
-        if in_use and claim.kind is not ClaimKind.CONNECTED and not self._connected.get(attempt):
-            return Admission.WAITS
-        self._connected.setdefault(attempt, set()).update(claim.shared, claim.folders)
-        return describe_sharing(in_use[0]) if in_use else Admission.GRANTED
+            self.note_conflict(contested[0])
+        return in_use
 
     def note_conflict(self, path: bytes) -> None:
-        """Note that a connected attempt has failed, because another one had changed this file."""
+        """Note that tasks coordinate through this file, or that a connected one has failed over it."""
         self.cause = self.cause or describe_sharing(path)
 
     def end(self, attempt: Hashable) -> bool:

@@ -20,6 +20,7 @@ from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.named_paths.command_needs import CommandNeeds
 from meshwit.programs.connections.run_claims import RunClaims
+from meshwit.programs.connections.written_files import WrittenFiles
 from meshwit.programs.in_place.supervised_run import run_in_place
 from meshwit.programs.local_copy import HomeCopy
 from meshwit.programs.messages import (
@@ -39,7 +40,7 @@ from meshwit.programs.snaps import has_snaps, select_snaps
 from meshwit.programs.write_fence import WriteFence, find_denied_path
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.validation import Attempt, check_findings
-from meshwit.workspace.copies.folder_copy import CopyProgress, KeptWorkspace, Workspace
+from meshwit.workspace.copies.folder_copy import KeptWorkspace, Workspace
 from meshwit.workspace.copies.layers import NotPortableError
 from meshwit.workspace.copies.outdated_requests import OutdatedRequests
 from meshwit.workspace.copies.parent_folders import Lineage
@@ -99,6 +100,7 @@ class _Execution:
         self._program = RunningProgram(request, host, self._environment, proof, missing_locales, claims, logs=log)
         self._denied, self._is_fenced = b"", False
         self._appended: set[bytes] = set()
+        self._passed: WrittenFiles | None = None
         self._real_root = os.fsencode(self._home.drive) if self._home else request.real_root
 
     def perform(self) -> RunReply:
@@ -201,12 +203,10 @@ class _Execution:
         if is_privileged or SYSTEM.name != "linux" or not _copy_guard.can_intercept():
             start = partial(run, on_start, confine=enter_fence if may_fence else None)
             return program.run_unguarded(start, may_hide=is_privileged)
-        stubs = _stubs_of(workspace.private)
 
-        def inspect() -> CopyProgress:
-            progress = workspace.inspect()
+        def has_missed() -> bool:
             was_denied = self._is_fenced and bool(find_denied_path(read_errors(workspace.private)))
-            return progress._replace(has_missed=progress.has_missed or was_denied or stubs.has_started)
+            return was_denied or _stubs_of(workspace.private).has_started
 
         def confine() -> None:
             enter_fence()
@@ -217,12 +217,14 @@ class _Execution:
             on_start(stop_run)
 
         guard = _copy_guard.CopyGuard(
-            program.claims, workspace.folder, inspect, is_remote=not host.is_home, may_be_stale=not request.takes_turn
+            program.claims, workspace, has_missed, is_remote=not host.is_home, may_be_stale=not request.takes_turn
         )
         with contextlib.closing(guard):
             reply = run(note_start, confine=confine)
         _privileged_jobs.extend([request.job] if guard.privileged else ())
-        self._appended = guard.appended if program.claims.has_connected else set()
+        if program.claims.has_connected:
+            self._appended = guard.appended
+            self._passed = WrittenFiles(workspace) if guard.reported else None
         return reply
 
     def _list_roots(self, workspace: Workspace) -> tuple[bytes, ...] | None:
@@ -273,6 +275,8 @@ class _Execution:
                 is_approximate=True,  # a program may fail on the other spelling
                 unused=None if reply.failure else findings.unused,
             )
+        if self._passed is not None:
+            self._program.claims.send(self._passed.complete(changes, self._host.store))
         if not request.job and (discard := check_findings(Attempt(changes, {}, findings, missed))):
             raise ValueError(f"it {discard.detail}")
         return msgspec.structs.replace(reply, changes=changes, missed=missed, findings=findings)

@@ -143,7 +143,7 @@ class RunningProgram:
         request = self.request
         if may_hide or names_network_tool(request.command):
             claim = ConnectionClaim(may_be_stale=not request.takes_turn)
-            return start() if self.claims.connect(claim) else RunReply(device=self.host.name, proof=self.proof)
+            return RunReply(device=self.host.name, proof=self.proof) if self.claims.connect(claim).refusal else start()
         with watching_sockets(self.claims):
             return start()
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from meshwit.attempts.causes import UNCHECKED_FAILURE, Discard, DiscardReason
+from meshwit.attempts.claims import PASSED_BYTES_MAX
 from meshwit.attempts.verdicts import Verdict, confines_job, describe_final_failure, judge
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import ActivityWarning
@@ -29,6 +30,7 @@ from meshwit.workspace.commits.borrowed_runs import BorrowedRuns
 from meshwit.workspace.commits.destination import NO_RECORD, AppliedAttempt, CompletionRecord, Destination
 from meshwit.workspace.commits.rerun_placement import FileUse, RepeatPolicy, RunCourse, RunPlace
 from meshwit.workspace.commits.validation import Attempt, check_findings, find_unexplained_deletion, select_unnamed
+from meshwit.workspace.copies.copy_changes import digest_of
 from meshwit.workspace.entries import (
     ABSENT_ENTRY,
     Completeness,
@@ -36,6 +38,7 @@ from meshwit.workspace.entries import (
     Entries,
     EntryKind,
     PathEntry,
+    describe_status,
     open_content,
     read_end,
 )
@@ -419,14 +422,16 @@ class Settlement:
             findings = msgspec.structs.replace(findings, programs=programs, seen={})
         elif reply.failure and not (run.in_place or reply.why_in_place) and self._reports_long_path(reply):
             findings = msgspec.structs.replace(findings, is_approximate=True)
+        seen = ChainMap(findings.seen, dict.fromkeys(run.append_only, ABSENT_ENTRY)) if is_home else run.seen
+        is_trusted = is_home or run.audience is not Audience.OTHERS
         is_suspect = findings.swept and policy.suspects_deletions(run.course)
         return Attempt(
             changes=reply.changes,
-            seen=ChainMap(findings.seen, dict.fromkeys(run.append_only, ABSENT_ENTRY)) if is_home else run.seen,
+            seen=ChainMap(self._recognize(findings.received), seen) if findings.received and is_trusted else seen,
             findings=findings,
             missed=reply.missed,
             is_home=is_home,
-            is_trusted=is_home or run.audience is not Audience.OTHERS,
+            is_trusted=is_trusted,
             is_finished=not (reply.timed_out or reply.signal),
             checks_deletions=not is_home and policy.has_home,
             swept=select_unnamed(findings.swept, run.named) if is_suspect else (),
@@ -437,6 +442,17 @@ class Settlement:
             earlier=run.course.contested,
             replaceable=run.course.replaceable,
         )
+
+    def _recognize(self, received: Mapping[bytes, bytes]) -> Entries:
+        """Return the entries of those files that have the contents which a run has got from an earlier one."""
+        found = {}
+        for path, digest in received.items():
+            with contextlib.suppress(OSError, ValueError):
+                status = (file := join_inside(self._folder.folder, path)).lstat()
+                is_alike = stat.S_ISREG(status.st_mode) and status.st_size <= PASSED_BYTES_MAX
+                if is_alike and digest_of(file.read_bytes()) == digest:
+                    found[path] = describe_status(status)
+        return found
 
     def _reports_long_path(self, reply: RunReply) -> bool:
         """Whether the errors of a run have a path that may have been too long only in its copy."""

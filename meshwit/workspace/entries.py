@@ -126,6 +126,7 @@ class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
         was_searched: another program has gone through the copy, and may be the one that used or missed paths.
         unused: the beginning of an absolute path that was made to lead into the copy, and that it has not used.
         misspelled: how such a path has become part of its result. It completes "it ...".
+        received: the digests of the files that it has got from an earlier holder of its lock.
     """
 
     outside: bytes = b""
@@ -142,6 +143,7 @@ class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
     was_searched: bool = False
     unused: bytes | None = None
     misspelled: str = ""
+    received: dict[bytes, bytes] = {}
 
 
 def describe_status(status: os.stat_result | None) -> PathEntry:

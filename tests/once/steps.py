@@ -7,7 +7,6 @@ import contextlib
 import fcntl
 import os
 import socket
-import sqlite3
 import sys
 import time
 
@@ -25,6 +24,12 @@ def locked():
     with open("lock", "a") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         yield
+
+
+def open_database():
+    import sqlite3
+
+    return contextlib.closing(sqlite3.connect("rows.db", timeout=60))
 
 
 def post(item):
@@ -72,12 +77,12 @@ def lock_server(item):
 
 
 def insert(item):
-    with contextlib.closing(sqlite3.connect("rows.db", timeout=60)) as database, database:
+    with open_database() as database, database:
         database.execute("insert into rows values (?)", [item])
 
 
 def select(item):
-    with contextlib.closing(sqlite3.connect("rows.db", timeout=60)) as database:
+    with open_database() as database:
         database.execute("select count(*) from rows").fetchall()
 
 
@@ -87,6 +92,8 @@ def read_credentials(item):
 
 
 def perform(steps, item):
+    if "insert" in steps or "select" in steps:
+        import sqlite3  # noqa: F401 - a program imports what it uses at its top, and nothing else
     for step in steps.split(","):
         globals()[step](item)
 

@@ -12,8 +12,7 @@ from concurrent.futures import CancelledError, Future
 from pathlib import Path
 from typing import Any, Final
 
-from meshwit.attempts.causes import Discard
-from meshwit.attempts.claims import Admission, ConnectionClaim, SharedFiles
+from meshwit.attempts.claims import ClaimAnswer, ConnectionClaim, SharedFiles
 from meshwit.bench.cores import usable_cores
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import StreamEndedError
@@ -106,11 +105,11 @@ class PoolStream(Stream):
         """See `Stream`."""
         self._shared_files.note_conflict(path)
 
-    async def _decide_claim(self, item: int | None, claim: ConnectionClaim) -> Discard | None:
-        while (answer := self._shared_files.admit(item, claim.key, claim, has_home=True)) is Admission.WAITS:
+    async def _decide_claim(self, item: int | None, claim: ConnectionClaim) -> ClaimAnswer:
+        while (answer := self._shared_files.admit(item, claim.key, claim, has_home=True)) is None:
             self._has_result.clear()
             await self._has_result.wait()
-        return None if answer is Admission.GRANTED else answer
+        return answer
 
     def read_running(self, query: RunningQuery) -> dict[int, OutputChunk]:
         """Further output of the running runs, by number. Call it from another thread than the pool's."""

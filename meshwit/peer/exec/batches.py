@@ -5,13 +5,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from meshwit.attempts.causes import Discard
-from meshwit.attempts.claims import ConnectionClaim
+from meshwit.attempts.claims import ClaimAnswer, ConnectionClaim
 from meshwit.codec import Buffer, Codec, LargeBytes
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.peer.exec.messages import TaskFailure
 
-type OnClaim = Callable[[int | None, ConnectionClaim], Awaitable[Discard | None]]
+type OnClaim = Callable[[int | None, ConnectionClaim], Awaitable[ClaimAnswer]]
 """Answers the claim of an item. Without an item, the process is still loading its step."""
 
 

@@ -13,7 +13,7 @@ from typing import Final, Literal
 import msgspec
 
 from meshwit.attempts.causes import Discard
-from meshwit.attempts.claims import ConnectionClaim
+from meshwit.attempts.claims import ClaimAnswer, ConnectionClaim
 from meshwit.codec import Buffer, LargeBytes, copy_if_small
 from meshwit.lazy import lazy_object
 from meshwit.model.activity_warnings import ActivityWarning
@@ -133,7 +133,7 @@ class SegmentsFreed(msgspec.Struct, frozen=True, array_like=True, tag=7):
 class ClaimDecided(msgspec.Struct, frozen=True, array_like=True, tag=8):
     """The answer to `ClaimMade`."""
 
-    refusal: Discard | None
+    answer: ClaimAnswer
 
 
 class WorkerReady(msgspec.Struct, frozen=True, array_like=True, tag=11):

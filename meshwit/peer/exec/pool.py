@@ -18,8 +18,8 @@ from typing import Any, Final, assert_never
 
 import msgspec
 
-from meshwit.attempts.causes import OVERTAKEN, Discard
-from meshwit.attempts.claims import ClaimKind, ConnectionClaim
+from meshwit.attempts.causes import OVERTAKEN
+from meshwit.attempts.claims import GRANTED, ClaimAnswer, ClaimKind, ConnectionClaim
 from meshwit.bench.cores import usable_cores
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.cancel_shield import run_shielded
@@ -356,22 +356,22 @@ class WorkerPool:
         """Whether a worker process is one of this pool's."""
         return any(worker is not None and worker.pid == pid for worker in self._crew.workers)
 
-    async def claim_connection(self, pid: int, claim: ConnectionClaim) -> Discard | None:
-        """Ask whether the task of a worker process may connect, and return the reason if not."""
+    async def claim_connection(self, pid: int, claim: ConnectionClaim) -> ClaimAnswer:
+        """Ask whether the task of a worker process may connect."""
         slot, worker = next(pair for pair in enumerate(self._crew.workers) if pair[1] and pair[1].pid == pid)
         assert worker is not None
         at = worker.progress()
         run = self._core.find_run(slot, at.serial) if at.serial else self._core.running(slot)
         if run is None:  # a thread of an earlier task, or an initializer that runs ahead of its calls
-            return None
+            return GRANTED
         if (record := self._batches.get(run.batch_id)) is None:
-            return OVERTAKEN if at.serial else None
+            return ClaimAnswer(OVERTAKEN) if at.serial else GRANTED
         position = run.positions[at.position] if at.serial else None
         item = None if position is None else record.numbers[position]
-        refusal = await record.batch.on_claim(item, claim) if record.batch.on_claim else None
-        if refusal is None and position is not None and claim.kind is not ClaimKind.PORT:
+        answer = await record.batch.on_claim(item, claim) if record.batch.on_claim else GRANTED
+        if answer.refusal is None and position is not None and claim.kind is not ClaimKind.PORT:
             self._core.mark_connected(run.batch_id, position)
-        return refusal
+        return answer
 
     def printed_by(self, slot: int, start: int, size: int, stderr: bool) -> bytes:
         """A part of what the task in a slot has printed so far."""
@@ -482,9 +482,9 @@ class WorkerPool:
     async def _answer_claim(self, slot: int, worker: WorkerProcess, claim: ConnectionClaim) -> None:
         if self._crew.workers[slot] is not worker:
             return
-        refusal = await self.claim_connection(worker.pid, claim)
+        answer = await self.claim_connection(worker.pid, claim)
         if self._crew.workers[slot] is worker:
-            self._outbox.send(slot, ClaimDecided(refusal))
+            self._outbox.send(slot, ClaimDecided(answer))
             self._outbox.flush()
 
     def _on_exit(self, slot: int, worker: WorkerProcess, at: Progress) -> None:

@@ -29,8 +29,7 @@ from typing import Any, Final
 
 import msgspec
 
-from meshwit.attempts.causes import Discard
-from meshwit.attempts.claims import ConnectionClaim
+from meshwit.attempts.claims import ClaimAnswer, ConnectionClaim
 from meshwit.codec import Codec, CodecError
 from meshwit.files.access_log import TASK_ENTRIES, drop_reads, pack_uses
 from meshwit.files.output_capture import Capture
@@ -174,7 +173,7 @@ class WorkerRuntime:
         self._writing = threading.Lock()
         self._beginning = threading.Lock()  # a call that is being loaded either begins or is withdrawn
         self._claiming = threading.Lock()  # answers come without the number of their claim
-        self._decisions: queue.SimpleQueue[Discard | None] = queue.SimpleQueue()
+        self._decisions: queue.SimpleQueue[ClaimAnswer] = queue.SimpleQueue()
 
     def serve(self) -> None:
         """Run until the pool sends `Stop`; ends the process if the pool is gone."""
@@ -229,8 +228,8 @@ class WorkerRuntime:
                 state_now = self._current
                 if state_now is not None:
                     self._flush_when_due(state_now)
-            case ClaimDecided(refusal):
-                self._decisions.put(refusal)
+            case ClaimDecided(answer):
+                self._decisions.put(answer)
             case SegmentsFreed(names):
                 self._segments.freed(names, _POOL)
             case Stop() if not self._prepared:
@@ -283,7 +282,7 @@ class WorkerRuntime:
 
     # Any thread
 
-    def _claim(self, claim: ConnectionClaim) -> Discard | None:
+    def _claim(self, claim: ConnectionClaim) -> ClaimAnswer:
         """See `RunningTask.claim`."""
         with self._claiming:
             self._send(ClaimMade(claim))

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 
-from meshwit.attempts.causes import OVERTAKEN, Discard
-from meshwit.attempts.claims import Admission, ClaimKind, SharedFiles, describe_service
+from meshwit.attempts.causes import OVERTAKEN
+from meshwit.attempts.claims import GRANTED, ClaimAnswer, ClaimKind, SharedFiles, describe_service
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
@@ -22,6 +22,7 @@ _callers_ports = lazy_module("meshwit.peer.jobs.caller_access.callers_ports")
 
 RECHECK_S: Final = 0.5
 """A waiting claim is judged again after this time, since an attempt that is killed reports no end."""
+_TOO_LATE: Final = ClaimAnswer(OVERTAKEN)
 
 
 class _AttemptId(NamedTuple):
@@ -82,37 +83,37 @@ class ClaimService:
     async def _respond(self, peer: PeerId, request: ClaimRequest) -> None:
         job = self._leaders.job_for_reading(request.step, peer)
         try:
-            refusal = await self._decide(job, peer, request) if job and peer in self._leaders.workers else OVERTAKEN
+            answer = await self._decide(job, peer, request) if job and peer in self._leaders.workers else _TOO_LATE
         except ScriptProcessError:
-            refusal = OVERTAKEN
-        self._say(peer, ClaimResponse(request.serial, refusal))
+            answer = _TOO_LATE
+        self._say(peer, ClaimResponse(request.serial, answer))
 
-    async def _decide(self, job: RunningJob, peer: PeerId, request: ClaimRequest) -> Discard | None:
+    async def _decide(self, job: RunningJob, peer: PeerId, request: ClaimRequest) -> ClaimAnswer:
         claim, step, leaders = request.claim, request.step, self._leaders
         if is_outsider(peer):  # a lender's work is verified by repeating it
-            return None
+            return GRANTED
         has_home = await leaders.evaluate(job, Leader.has_home, step)
         if claim.port and await _callers_ports.means_caller(job, claim.port, claim.listener, has_home=has_home):
-            return describe_service(claim.port)
+            return ClaimAnswer(describe_service(claim.port))
         if request.item is None or claim.kind is ClaimKind.PORT:
-            return None
+            return GRANTED
         attempt, claims = _AttemptId(step, peer, request.item), self._find_claims(job)
-        if refusal := await self._admit(job, claims, attempt, request, has_home=has_home):
-            return refusal
+        if (answer := await self._admit(job, claims, attempt, request, has_home=has_home)).refusal:
+            return answer
         is_first = claim.kind.is_first
         if is_first and job.epoch and self._await_connectable and not await self._await_connectable(job.id):
-            return OVERTAKEN
+            return _TOO_LATE
         # A further claim is sent for each connected attempt that a new leader adopts.
         leaders.perform(job, job.leader.claim(step, peer, request.batch, request.item, self._loop.time()))
         if not is_first or await self._has_claim(job, attempt, request.batch):
-            return None
+            return answer
         if claims.batches.get(attempt) == request.batch:
             claims.end(attempt)
-        return OVERTAKEN
+        return _TOO_LATE
 
     async def _admit(
         self, job: RunningJob, claims: _JobClaims, attempt: _AttemptId, request: ClaimRequest, *, has_home: bool
-    ) -> Discard | None:
+    ) -> ClaimAnswer:
         """Wait until the files of an attempt let it connect, or return why they never will."""
         claim = request.claim
         while job in self._leaders.jobs:
@@ -121,15 +122,15 @@ class ClaimService:
             answer = claims.files.admit(attempt, claim.key or (attempt.step, attempt.item), claim, has_home=has_home)
             if (cause := claims.files.cause) is not None:
                 self._leaders.perform(job, job.leader.confine(attempt.step, cause, self._loop.time()))
-            if answer is not Admission.WAITS:
+            if answer is not None:
                 if claim.kind.is_private:
                     claims.batches.setdefault(attempt, request.batch)
-                return None if answer is Admission.GRANTED else answer
+                return answer
             try:
                 await asyncio.wait_for(claims.has_changed.wait(), RECHECK_S)
             except TimeoutError:
                 await self._drop_ended(claims)
-        return OVERTAKEN
+        return _TOO_LATE
 
     async def _drop_ended(self, claims: _JobClaims) -> None:
         for attempt, batch in list(claims.batches.items()):

@@ -13,8 +13,7 @@ from typing import Final
 
 import msgspec
 
-from meshwit.attempts.causes import Discard
-from meshwit.attempts.claims import ConnectionClaim
+from meshwit.attempts.claims import ClaimAnswer, ConnectionClaim
 from meshwit.codec import LargeBytes
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.model.job_options import JobTicket
@@ -327,10 +326,10 @@ class ClaimRequest(msgspec.Struct, frozen=True, array_like=True, tag=22):
 
 
 class ClaimResponse(msgspec.Struct, frozen=True, array_like=True, tag=23):
-    """The attempt may connect, unless there is a `refusal`."""
+    """The answer to a `ClaimRequest`."""
 
     serial: int
-    refusal: Discard | None
+    answer: ClaimAnswer
 
 
 ToPeer = OpenStep | AssignBatch | ReturnItems | CancelItems | CloseStep | ResultsDurable

@@ -4,8 +4,8 @@ import asyncio
 import itertools
 from typing import Final
 
-from meshwit.attempts.causes import OVERTAKEN, Discard
-from meshwit.attempts.claims import ClaimKind, ConnectionClaim
+from meshwit.attempts.causes import OVERTAKEN
+from meshwit.attempts.claims import ClaimAnswer, ClaimKind, ConnectionClaim
 from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import ClaimRequest, ClaimResponse
@@ -23,15 +23,15 @@ class ConnectionClaims:
         self._host, self._send = host, send
         self._loop = asyncio.get_running_loop()
         self._serials = itertools.count(1)
-        self._pending: dict[tuple[PeerId, int], asyncio.Future[Discard | None]] = {}
+        self._pending: dict[tuple[PeerId, int], asyncio.Future[ClaimAnswer]] = {}
 
     def received(self, leader: PeerId, response: ClaimResponse) -> None:
         """Handle a leader's answer."""
         if (waiting := self._pending.get((leader, response.serial))) is not None and not waiting.done():
-            waiting.set_result(response.refusal)
+            waiting.set_result(response.answer)
 
-    async def ask(self, number: int, item: int | None, claim: ConnectionClaim) -> Discard | None:
-        """Return why a task of a batch in the pool must not connect; None if it may.
+    async def ask(self, number: int, item: int | None, claim: ConnectionClaim) -> ClaimAnswer:
+        """Ask the leader whether a task of a batch in the pool may connect.
 
         A task whose step has no leader waits for the next one, since that may have given its item to another device.
         """
@@ -40,7 +40,7 @@ class ConnectionClaims:
                 await asyncio.sleep(RECHECK_S)
                 continue
             key, opening, batch = (step.leader, next(self._serials)), step.opening, step.running[number]
-            waiting = self._pending[key] = asyncio.Future[Discard | None]()
+            waiting = self._pending[key] = asyncio.Future[ClaimAnswer]()
             try:
                 self._send(step.leader, ClaimRequest(step.opened.step, key[1], batch.number, item, claim))
                 while not waiting.done() and self._is_led(number, opening):
@@ -48,10 +48,10 @@ class ConnectionClaims:
             finally:
                 del self._pending[key]
             if waiting.done():
-                if waiting.result() is None and item is not None and claim.kind is not ClaimKind.PORT:
+                if waiting.result().refusal is None and item is not None and claim.kind is not ClaimKind.PORT:
                     batch.connected.add(item)
                 return waiting.result()
-        return OVERTAKEN
+        return ClaimAnswer(OVERTAKEN)
 
     def _find_step(self, number: int) -> HostedStep | None:
         step = self._host.hosted(self._host.batches.step_number(number))

@@ -1,4 +1,9 @@
-"""Checks a run in a copy before its first connection, on Linux."""
+"""Checks a run in a copy before its first connection, on Linux.
+
+A copy has no way to the caller's files, so a lock that a connected run takes is kept by the job's leader, until that
+run ends. The next holder gets the files that the earlier ones have written. This concerns only the runs that were
+connected when the first lock was taken, since later ones work in place.
+"""
 
 import contextlib
 import errno
@@ -27,7 +32,7 @@ from meshwit.system.mounting.intercepted_calls import (
     answer_calls,
     answer_elsewhere,
 )
-from meshwit.workspace.copies.folder_copy import CopyProgress
+from meshwit.workspace.copies.folder_copy import Workspace
 from meshwit.workspace.path_kinds import name_database
 from meshwit.workspace.paths import display_path
 
@@ -63,21 +68,21 @@ class CopyGuard:
     """Guards one run. Close it after that.
 
     Args:
-        folder: the copy.
-        inspect: returns what the run has done to the copy so far.
+        has_missed: returns whether the run is known not to count, apart from what its copy shows.
         is_remote: `localhost` is not the caller's device.
         may_be_stale: see `ConnectionClaim`.
 
     Attributes:
         appended: the paths in the copy that the run has opened to append.
+        reported: those that it has reported as shared.
         privileged: a program that the run has tried to start, and that would have gained privileges.
     """
 
     def __init__(
         self,
         claims: RunClaims,
-        folder: os.PathLike[str],
-        inspect: Callable[[], CopyProgress],
+        workspace: Workspace,
+        has_missed: Callable[[], bool],
         *,
         is_remote: bool,
         may_be_stale: bool,
@@ -85,11 +90,11 @@ class CopyGuard:
         self._stop_run: Callable[[], None] = lambda: None
         self.appended: set[bytes] = set()
         self.privileged = b""
-        self._claims, self._inspect = claims, inspect
+        self._claims, self._workspace, self._has_missed = claims, workspace, has_missed
         self._is_remote, self._may_be_stale = is_remote, may_be_stale
-        self._inside = os.path.realpath(os.fsencode(folder)) + b"/"
+        self._inside = os.path.realpath(os.fsencode(workspace.folder)) + b"/"
         self._locked: set[bytes] = set()
-        self._reported: set[bytes] = set()
+        self.reported: set[bytes] = set()
         self._checked_ports: set[int] = set()
         self._checking, self._has_ended = threading.Lock(), False
         self._installed, self._notifications = threading.Event(), -1
@@ -154,22 +159,22 @@ class CopyGuard:
             # The run may have started a server of its own, on a port that is taken on the caller's device.
             if is_new_port and (is_another or not find_listener(server.port)):
                 claim = ConnectionClaim(ClaimKind.PORT, port=server.port, listener=find_listener(server.port))
-                if refusal := claims.send(claim):
+                if refusal := claims.send(claim).refusal:
                     return self._stop(refusal)
                 self._checked_ports.add(server.port)
             return claims.has_connected or not is_another or self._check()
 
     def _check(self) -> bool:
-        progress = self._inspect()
-        if progress.has_missed:
+        progress = self._workspace.inspect()
+        if progress.has_missed or self._has_missed():
             return self._stop(Discard(DiscardReason.UNSENT, "used more than was in its copy"))
         examined = {self._inside + path + ending for path in self._locked for ending in (b"", b"-shm")}
         locks = list_open_files(list_family(os.getpid())[1:], examined).locks if examined else {}
         held = {name_database(self._shorten(path)) for path, is_exclusive in locks.items() if is_exclusive}
         written = (path for path in self._locked if path not in progress.unchanged and self._has_content(path))
-        self._reported = {*held, *written, *(set(progress.updated) - self.appended)}
-        claim = ConnectionClaim(shared=sorted(self._reported)[:PATHS_MAX], may_be_stale=self._may_be_stale)
-        return self._claims.connect(claim) or self._stop(None)
+        self.reported = {*held, *written, *(set(progress.updated) - self.appended)}
+        claim = ConnectionClaim(shared=sorted(self.reported)[:PATHS_MAX], may_be_stale=self._may_be_stale)
+        return not self._claims.connect(claim).refusal or self._stop(None)
 
     def _has_content(self, path: bytes) -> bool:
         with contextlib.suppress(OSError):
@@ -185,16 +190,24 @@ class CopyGuard:
 
     def _note_lock(self, call: LockCall) -> SlowAnswer | None:
         path = name_database(self._shorten(call.path))
-        if call.kind != fcntl.LOCK_EX or not path or path in self._reported or self._has_ended:
+        if call.kind != fcntl.LOCK_EX or not path or path in self.reported or self._has_ended:
             return None
         self._locked.add(path)
-        return partial(self._await_lock, path) if self._claims.has_connected else None
+        return partial(self._await_lock, call, path) if self._claims.has_connected else None
 
-    def _await_lock(self, path: bytes) -> int:
-        if not self._claims.connect(ConnectionClaim(ClaimKind.LOCKING, [path])):
-            return errno.ENOLCK
-        self._reported.add(path)
-        return 0
+    def _await_lock(self, call: LockCall, path: bytes) -> int:
+        with self._checking:
+            if path in self.reported:  # another thread has asked meanwhile
+                return 0
+            if (answer := self._claims.connect(ConnectionClaim(ClaimKind.LOCKING, [path]))).refusal or self._has_ended:
+                return errno.ENOLCK
+            self.reported.add(path)
+            # One that takes its turn has the current files already.
+            renewed = self._workspace.receive(answer.files) if self._may_be_stale else []
+        # SQLite has read under a shared lock. If it finds the database busy, it starts its transaction again.
+        examined = {self._inside + path + ending for ending in (b"", b"-shm")}
+        is_upgrade = path in renewed and list_open_files(list_family(os.getpid())[1:], examined).locks
+        return errno.EAGAIN if is_upgrade and not call.waits else 0
 
 
 def _gains_privileges(program: bytes) -> bool:

@@ -6,7 +6,7 @@ import threading
 import msgspec
 
 from meshwit.attempts.causes import OVERTAKEN, Discard, DiscardError, DiscardReason
-from meshwit.attempts.claims import ClaimKind, ConnectionClaim
+from meshwit.attempts.claims import ClaimAnswer, ClaimKind, ConnectionClaim
 from meshwit.programs.messages import RunReply, RunRequest
 from meshwit.pycall.worker.running_task import RunningTask
 
@@ -23,22 +23,23 @@ class RunClaims:
         self.refusal: Discard | None = None
         self._command, self._lock = request.command, threading.Lock()
 
-    def send(self, claim: ConnectionClaim) -> Discard | None:
+    def send(self, claim: ConnectionClaim) -> ClaimAnswer:
         """Wait for the leader's answer to a claim. Any thread may call it."""
         key = hashlib.blake2b(self._command, digest_size=16).digest()
         return RunningTask.claim(msgspec.structs.replace(claim, key=key))
 
-    def connect(self, claim: ConnectionClaim) -> bool:
-        """Count as connected from now on, unless the claim is refused. Returns whether it was granted."""
+    def connect(self, claim: ConnectionClaim) -> ClaimAnswer:
+        """Send a claim, and count as connected from now on unless it is refused."""
         with self._lock:
-            self.refusal = self.refusal or self.send(claim)
+            answer = ClaimAnswer(self.refusal) if self.refusal else self.send(claim)
+            self.refusal = answer.refusal
             self.has_connected |= self.refusal is None or not claim.kind.is_first
             RunningTask.has_connected |= self.has_connected
-            return self.refusal is None
+            return answer
 
     def start_in_place(self) -> None:
         """Wait until the run may work on the caller's files. Raises DiscardError if it never may."""
-        if not self.connect(ConnectionClaim(ClaimKind.STARTING)):
+        if self.connect(ConnectionClaim(ClaimKind.STARTING)).refusal:
             raise DiscardError(OVERTAKEN)
 
     def conclude(self, reply: RunReply) -> RunReply:

@@ -15,6 +15,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
+
 from meshwit.attempts.causes import Discard, DiscardError
 from meshwit.attempts.claims import ClaimKind, ConnectionClaim
 from meshwit.lazy import lazy_module
@@ -183,10 +185,11 @@ class ConnectionWatch:
 
     def _send_claim(self, server: connections.Server | None) -> Discard | None:
         kind = ClaimKind.CONNECTED if RunningTask.has_connected else self._kind
+        claim = ConnectionClaim(kind, has_sqlite=kind is ClaimKind.PRIVATE and "_sqlite3" in sys.modules)
         if server is None or not self._needs_check(server):
-            return RunningTask.claim(ConnectionClaim(kind))
-        claim = ConnectionClaim(kind, port=server.port, listener=connections.find_listener(server.port))
-        if (refusal := RunningTask.claim(claim)) is None:
+            return RunningTask.claim(claim).refusal
+        claim = msgspec.structs.replace(claim, port=server.port, listener=connections.find_listener(server.port))
+        if (refusal := RunningTask.claim(claim).refusal) is None:
             self._checked_ports.add(server.port)
         return refusal
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any, ClassVar
 
-from meshwit.attempts.claims import ClaimConnection
+from meshwit.attempts.claims import GRANTED, ClaimConnection
 
 
 class RunningTask:
@@ -21,7 +21,7 @@ class RunningTask:
     abandon: Callable[[BaseException], None]
     """Reports it as failed and ends the process. The calling thread must keep the task from returning meanwhile."""
 
-    claim: ClassVar[ClaimConnection] = lambda _: None
+    claim: ClassVar[ClaimConnection] = lambda _: GRANTED
     """Asks whether it may connect. Any thread may call it."""
 
     encode_result: ClassVar[Callable[[Any], bytes]] = lambda _: b""

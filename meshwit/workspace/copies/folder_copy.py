@@ -11,7 +11,7 @@ import shutil
 import stat
 import threading
 import time
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
@@ -115,6 +115,7 @@ class Workspace:
         self._watched: set[bytes] = set()
         self._held: dict[bytes, int] = {}
         self._named: list[bytes] = []
+        self._received: dict[bytes, bytes] = {}
         self._guards = self._copied_bytes = 0
         self._copied: dict[bytes, int] = {}
         """The sizes of the unnamed files that were copied at once; `_copied_bytes` is their sum."""
@@ -325,6 +326,7 @@ class Workspace:
             checked: see `collect`.
         """
         self._named = named = list(named)
+        self._received = {}
         folders = (path for start in checked for path in (start, list_upwards(start)[0]))
         for path in (*self._watched, *(path for path in folders if os.path.isdir(self._locations.locate(path)))):
             with contextlib.suppress(OSError):
@@ -358,6 +360,42 @@ class Workspace:
             is_recorded = self.recording.folders if stat.S_ISDIR(status.st_mode) else self.recording.files
             has_missed |= is_recorded and status.st_atime_ns > UNREAD_NS
         return CopyProgress(has_missed, updated, unchanged)
+
+    def receive(self, files: Mapping[bytes, bytes]) -> list[bytes]:
+        """Give a run that goes on newer contents for the files that it has not changed, and return their paths.
+
+        The files keep their inodes, since the run may have them open.
+        """
+        renewed = []
+        for path, content in files.items():
+            with contextlib.suppress(OSError, ValueError):  # its validation then finds the file outdated
+                file, laid = join_inside(self.folder, path), self._placed.get(path)
+                status = status_of(file)
+                if laid is None:
+                    is_renewable = status is None or (stat.S_ISREG(status.st_mode) and not status.st_size)
+                else:
+                    is_whole = laid.entry.kind is EntryKind.FILE and not laid.entry.is_partial
+                    is_renewable = is_whole and status is not None and stamp_of(status) == laid.stamp
+                if is_renewable and content and self._received.get(path) != (digest := digest_of(content)):
+                    file.write_bytes(content)
+                    mode = laid.entry.mode if laid else file.stat().st_mode & 0o777
+                    _set_attributes(
+                        file, entry := PathEntry(EntryKind.FILE, content, mode, len(content), self._began_ns)
+                    )
+                    status, ownership = read_status(file), read_ownership(file)
+                    self._placed[path] = LaidOut(
+                        ABSENT_ENTRY,
+                        entry,
+                        stamp_of(status),
+                        status.st_ino,
+                        ownership,
+                        False,
+                        digest,
+                        created_s=read_creation_time(status),
+                    )
+                    self._received[path] = digest
+                    renewed.append(path)
+        return renewed
 
     def collect(
         self,
@@ -417,6 +455,7 @@ class Workspace:
             is_approximate=is_approximate or self._is_near_length_limit(),
             was_searched=self._was_searched,
             misspelled=misspelled,
+            received=self._received,
             unused=next((start for start in checked if not finder.was_used(start)), None),
         )
         if self.was_cleaned:

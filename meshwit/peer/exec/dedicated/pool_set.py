@@ -18,8 +18,8 @@ from typing import Any, Protocol
 
 import msgspec
 
-from meshwit.attempts.causes import OVERTAKEN, Discard
-from meshwit.attempts.claims import ConnectionClaim
+from meshwit.attempts.causes import OVERTAKEN
+from meshwit.attempts.claims import ClaimAnswer, ConnectionClaim
 from meshwit.events import Lane
 from meshwit.files.live_output import OutputChunk, OutputCursor
 from meshwit.peer.exec.batches import BatchResults, OnDeath, OnResults, OnStarted, TaskBatch
@@ -213,11 +213,11 @@ class PoolSet:
         items = (each.item_of(pid) for each in pools if isinstance(each, WorkerPool))
         return next((each for each in items if each is not None), None)
 
-    async def claim_connection(self, pid: int, claim: ConnectionClaim) -> Discard | None:
+    async def claim_connection(self, pid: int, claim: ConnectionClaim) -> ClaimAnswer:
         """As `WorkerPool.claim_connection`, for any process."""
         pools = self.shared, *(each.pool for each in self._dedicated.values())
         pool = next((each for each in pools if isinstance(each, WorkerPool) and each.has_process(pid)), None)
-        return await pool.claim_connection(pid, claim) if pool else OVERTAKEN
+        return await pool.claim_connection(pid, claim) if pool else ClaimAnswer(OVERTAKEN)
 
     def list_items(self, pid: int) -> Sequence[int]:
         """As `WorkerPool.list_items`, for a dedicated process."""

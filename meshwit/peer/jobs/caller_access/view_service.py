@@ -196,7 +196,7 @@ class ViewService:
             self._spawn(self._request(step, query))
             return None
         if isinstance(query, ClaimTask):
-            refusal = await self._worker.pools.claim_connection(query.process, query.claim)
+            refusal = (await self._worker.pools.claim_connection(query.process, query.claim)).refusal
             return ViewAnswer(fault=refusal and ViewFault.of(refusal))
         if isinstance(query, NeedBlobs):
             failure = await self._fetch(query.blobs, [step.leader])

@@ -76,7 +76,7 @@ class CallerRoute:
         """Raise if the leader refuses a claim."""
         if self.claim_directly is None:
             self._link.ask(ClaimTask(self._process, claim))
-        elif refusal := self.claim_directly(claim):
+        elif refusal := self.claim_directly(claim).refusal:
             raise ViewFaultError.of(refusal)
 
     def commit(self, query: CommitChanges) -> None:
