@@ -21,6 +21,8 @@ from meshwit.peer.protocol.replication import (
     LeaderNotice,
     LeaderQuery,
     LogPositions,
+    SideQuery,
+    SideReport,
     StandbyRefusal,
     StandbyRequest,
     Term,
@@ -133,6 +135,8 @@ class MessageRouter:
                 | AppendRecords()
                 | LeaderHeartbeat()
                 | LeaderQuery()
+                | SideQuery()
+                | SideReport()
             ):
                 if self._replication is not None:
                     self._replication.received(peer, message, buffers)
