@@ -13,7 +13,7 @@ from meshwit.cli.interrupts import Interrupts, watch
 from meshwit.cli.job_names import find_job, reattach_hints
 from meshwit.cli.output.incidents import Incidents
 from meshwit.cli.output.run_report import print_report
-from meshwit.cli.output.terminal import sanitize
+from meshwit.cli.output.terminal import one_line, sanitize
 from meshwit.cli.output.watching import RecentEventFilter, make_watcher
 from meshwit.cli.result_options import ResultOptions, result_flags
 from meshwit.cli.run_job import check_names, report_peer_errors
@@ -33,6 +33,7 @@ from meshwit.lang.compiled_script import Block, CheckedJob, CompiledScript
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lazy import lazy_module
 from meshwit.model.delivery import JobKind
+from meshwit.model.display_text import list_some
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.runtime_file import home_folder
@@ -202,7 +203,7 @@ def wait_for_leader(client: ControlClient, view: JobView) -> JobView:
 
 
 def _resumes_soon(client: ControlClient, view: JobView) -> bool:
-    if view.program:
+    if view.program or view.awaited:
         return False
     if view.state == "held" and not view.to_decide:
         return any(each.state == "alive" and each.name == view.submitter for each in client.peers())
@@ -215,8 +216,23 @@ def no_leader_error(view: JobView) -> CommandError:
     if view.state == "held":
         hint = decide_hint(view) if view.to_decide else describe_wait(view)
         return CommandError(f"{view.label} is held: {question(view)}", hint, ExitCode.FAILED)
+    if view.awaited:
+        return CommandError(
+            f"{view.label} is interrupted: {describe_awaited(view)}", override_hint(view), ExitCode.FAILED
+        )
     hint = view.note if view.program else f"continue it from this device: meshwit resume {view.id}\n{GOES_ON}"
     return CommandError(f"{view.label} is interrupted: it has no leader", hint, ExitCode.FAILED)
+
+
+def describe_awaited(view: JobView) -> str:
+    """Why a job waits for other devices."""
+    names = one_line(list_some(view.awaited), 200)
+    return f"its tasks have effects outside files, so it waits for {names}, which may have continued it"
+
+
+def override_hint(view: JobView) -> str:
+    """How to end the wait for other devices."""
+    return f"reconnect the devices; or continue here, although items may then run twice: meshwit resume {view.id}"
 
 
 def describe_wait(view: JobView) -> str:

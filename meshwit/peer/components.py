@@ -508,6 +508,7 @@ class PeerComponents:
     def member_event(self, event: MemberEvent) -> None:
         """Report members joining and leaving."""
         self._worker_search.members_changed()
+        self.jobs.member_event(event)
         match event:
             case MemberJoined(peer=peer):
                 self._show("joined", peer, "is here")

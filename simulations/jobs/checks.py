@@ -7,7 +7,7 @@ twice start once. Liveness (accepted jobs end) is checked by the scenarios.
 
 import traceback
 import zlib
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -40,6 +40,8 @@ class Checks:
         split: peers may have been cut off or frozen, so that two may lead at the same time.
         losses: number of times that a peer was lost to others.
         runs: number of started tasks.
+        connections: how often each item has connected.
+        connected_at: time of the latest connection.
         durable_items: items whose results outlive their leader.
         paths: path of the step of each job from which items were assigned last.
         again: items assigned again although their results outlived the leader.
@@ -55,6 +57,8 @@ class Checks:
         self.split = False
         self.losses = 0
         self.runs = 0
+        self.connections: Counter[Item] = Counter()
+        self.connected_at = 0.0
         self.durable_items: set[Item] = set()
         self.again: set[Item] = set()
         self.paths: dict[str, Path] = {}
@@ -113,6 +117,16 @@ class Checks:
             if count > 1 + self._allowed.get(opened.job, 0) and not self.split:
                 self._run.fault(f"{item} must not run twice, and begins at {self._names[peer]} for the {count}. time")
         return self.runs
+
+    def connects(self, job: str) -> bool:
+        """Whether the tasks of a job connect to another program."""
+        return job in self._scripts and self._scripts[job].connects
+
+    def task_connected(self, opened: OpenStep, number: int) -> None:
+        """A task has got its claim, and connects."""
+        self._simulation.note(f"{opened.job} {opened.path} {number} connects")
+        self.connections[opened.job, opened.path, number] += 1
+        self.connected_at = self._simulation.now
 
     def step_opened(self, peer: PeerId, leader: PeerId, opened: OpenStep, effects: Sequence[work.Effect]) -> None:
         """A leader opened a step at a peer."""

@@ -137,7 +137,9 @@ class SimulatedDisk:
         if not ends:
             return stored
         end = ends[-1]
-        return msgspec.structs.replace(stored, outcome=end.state, ended_at=end.ended_at, failure=end.failure)
+        return msgspec.structs.replace(
+            stored, outcome=end.state, ended_at=end.ended_at, failure=end.failure, electorate=end.electorate
+        )
 
     def _ends(self, job: str, log: LogId) -> list[EndRecord]:
         return [record.body for record in self._logs[job][log] if isinstance(record.body, EndRecord)]

@@ -193,10 +193,13 @@ class JobsMesh:
         ]
 
     def led(self, job: str) -> bool:
-        """True if a running peer leads a job that has not ended, or is a named standby, which will take it over."""
+        """True if a running peer leads a job that has not ended, or is a named standby, which will take it over.
+
+        One that waits for other devices does not count.
+        """
         for peer in self.running.values():
             tracked = peer.replication.core.jobs.get(job)
-            if tracked is not None:
+            if tracked is not None and not tracked.standing.awaited:
                 named = tracked.state is FailoverState.STANDBY and peer.id in tracked.standbys and not tracked.is_behind
                 if named or tracked.state is FailoverState.LEADING:
                     return True

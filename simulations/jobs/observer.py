@@ -22,6 +22,12 @@ class JobObserver(Protocol):
     def task_started(self, peer: PeerId, opened: OpenStep, number: int) -> int:
         """A task starts; returns the number of its run."""
 
+    def connects(self, job: str) -> bool:
+        """Whether the tasks of a job connect to another program."""
+
+    def task_connected(self, opened: OpenStep, number: int) -> None:
+        """A task has got its claim, and connects."""
+
     def step_opened(self, peer: PeerId, leader: PeerId, opened: OpenStep, effects: Sequence[work.Effect]) -> None:
         """A leader opened a step at a peer, whose core returned these effects."""
 

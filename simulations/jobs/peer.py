@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Sequence, Sized
+from functools import partial
 from typing import Final, Protocol
 
 import msgspec
@@ -27,6 +28,8 @@ from meshwit.peer.protocol.replication import (
     LeaderNotice,
     LeaderQuery,
     LogPositions,
+    SideQuery,
+    SideReport,
     StandbyRefusal,
     StandbyRequest,
 )
@@ -37,6 +40,7 @@ from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.transport.frames import Channel
 from meshwit.peer.transport.link import Link
 from simulations.hosts import End, Host
+from simulations.jobs.claims import Claims
 from simulations.jobs.clock import Clock
 from simulations.jobs.contact import SimulatedContact, SimulatedMesh
 from simulations.jobs.device import Device
@@ -60,6 +64,8 @@ REPEATED: Final = (
     AppendRecords,
     LeaderHeartbeat,
     LeaderQuery,
+    SideQuery,
+    SideReport,
     TaskResults,
     ResultsDurable,
     HeldBatches,
@@ -130,6 +136,8 @@ class JobsPeer:
                 watched_types(device, mesh.watch, rng),
             )
             self._peers = AvailablePeers(self.services, self.contact.members.roster, lambda: list(self.links))
+        self._claims = Claims(self.services, self.loop)
+        self._pool.connect_through(self._claims)
         self.loop.start(self.services.open())
         device.host.process = self
         self.contact.links.on_message(Channel.JOB, self._from_link)
@@ -201,6 +209,7 @@ class JobsPeer:
             "written logs": replication._recorder.logs,
             "shipments to standbys": replication._shipper._shipments,
             "incoming records": replication._incoming._last,
+            "waiting connections": replication._gate,
             "takeovers": replication._takeovers,
             "tasks of the replication service": replication._tasks,
             "tasks of replicated jobs": self.replicated._tasks,
@@ -226,12 +235,23 @@ class JobsPeer:
         self.services.router.heartbeats.start()
         self.replicated.begin(spec, compile_lab_script(spec.text), [], [])
 
-    def resume(self, job: str, again: bool | None) -> None:
-        """Lead a job on that no peer leads, if that is possible."""
+    def set_portable(self, job: str, *, is_portable: bool) -> None:
+        """Say whether the standbys of a job could continue it."""
+        self.loop.call_soon(partial(self.replication.set_portable, job, is_portable=is_portable))
+
+    def release(self, job: str) -> None:
+        """Prepare to say that this device may be switched off."""
+        self.loop.create_task(self.replication.release(job))
+
+    def resume(self, job: str, again: bool | None, *, is_asked: bool = True) -> None:
+        """Lead a job on that no peer leads, or that is paused here, if that is possible."""
 
         async def resume() -> None:
             with contextlib.suppress(PeerError):
-                await self.replicated.resume(job, again)
+                if any(each.id == job for each in self.leader_service.jobs):
+                    self.services.known_jobs.steer(job, "resume", self.me)
+                else:
+                    await self.replicated.resume(job, again, is_asked=is_asked)
 
         self.loop.create_task(resume())
 
@@ -264,13 +284,15 @@ class JobsPeer:
     def _unlinked(self, peer: PeerId) -> None:
         if self.links.pop(peer, None) is not None:
             self.services.unlinked(peer)
+            self._claims.unlinked(peer)
 
     def path_measured(self, peer: PeerId) -> None:
         """The path to a linked peer has changed."""
         self._peers.path_measured(peer)
 
     def member_event(self, event: MemberEvent) -> None:
-        """Do nothing: events are not shown."""
+        """Gossip has news of a member."""
+        self._peers.member_event(event)
 
     def other_mesh_seen(self, sighting: Sighting) -> None:
         """Do nothing: there is only one mesh."""

@@ -21,6 +21,7 @@ class Script:
         items: number of its tasks.
         mean_s: mean time of a task at speed 1; set by the scenario.
         once: it has tasks that must not run twice.
+        connects: each of its tasks connects to another program as it starts.
         pure: all its values follow from its text.
     """
 
@@ -31,6 +32,7 @@ class Script:
         self.mean_s = 0.1
         self.once = any(part.once for part in parts)
         self.pure = all(part.pure for part in parts)
+        self.connects = False
         self._parts = parts
 
     def wrong(self, variables: Mapping[str, Any], ran: Ran) -> list[str]:
@@ -234,6 +236,15 @@ def random_script(rng: random.Random) -> Script:
 def once_script(rng: random.Random) -> Script:
     """A job of tasks that must not run twice."""
     return Script([once(rng, 1), once(rng, 2)])
+
+
+def connecting_grid(count: int, wait_s: int = 0) -> Script:
+    """A job of one Grid step whose tasks connect, after a wait."""
+    text = f"Int:m = 0;\nDelay({1000 * wait_s})\n{{\nm = 1;\n}}\n" if wait_s else ""
+    text += f"IntCollection:ys = Grid.ForEach(x in Int.Range(0, {count})) => Lab.Square(x);"
+    script = Script([Part(text, count, lambda v, _: same(v, "ys", [x * x for x in range(count)]))])
+    script.connects = True
+    return script
 
 
 def plain_grid(count: int, requires: str = "") -> Script:

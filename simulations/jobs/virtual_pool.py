@@ -36,7 +36,7 @@ class VirtualBatch:
 class Slot:
     """One worker process."""
 
-    __slots__ = ("batch", "begun_at", "first_begun_at", "version", "work_left")
+    __slots__ = ("batch", "begun_at", "first_begun_at", "is_held", "version", "work_left")
 
     def __init__(self) -> None:
         self.batch: VirtualBatch | None = None
@@ -44,10 +44,14 @@ class Slot:
         self.work_left = 0.0
         self.begun_at = 0.0
         self.first_begun_at = 0.0
+        self.is_held = False
 
 
 Begun = Callable[[VirtualBatch, int], None]
 """Called with a batch and the number of an item that starts."""
+Hold = Callable[[VirtualBatch, int, Callable[[], bool], Callable[[], None]], bool]
+"""Called with an item that has started, a test whether it still runs, and a function that lets it go on. True if the
+item waits for that."""
 Results = Callable[[VirtualBatch, list[tuple[int, Any, float]], bool], None]
 """Called with a batch; items with their values and seconds; and True if the batch has ended."""
 
@@ -59,6 +63,9 @@ class VirtualPool:
         started: called with the number of a batch that starts.
         begun: called with each item that starts.
         results: called with results.
+
+    Attributes:
+        hold: may make an item wait.
     """
 
     def __init__(
@@ -79,6 +86,7 @@ class VirtualPool:
         self._begun = begun
         self._results = results
         self._frozen = self._over = False
+        self.hold: Hold = lambda *_: False
 
     def wants_more(self) -> int:
         """Number of further batches that could run or be prefetched now."""
@@ -186,8 +194,20 @@ class VirtualPool:
             return
         slot.work_left = batch.works[batch.place]
         slot.first_begun_at = self._simulation.now
-        self._begun(batch, batch.numbers[batch.place])
-        self._plan(slot)
+        place = batch.place
+        self._begun(batch, batch.numbers[place])
+
+        def go_on() -> None:
+            slot.is_held, slot.work_left = False, batch.works[place]
+            self._plan(slot)
+
+        slot.is_held = self.hold(
+            batch, batch.numbers[place], lambda: slot.batch is batch and batch.place == place, go_on
+        )
+        if not slot.is_held:
+            self._plan(slot)
+        elif batch.done:  # the leader must have the earlier results before it lets another item connect
+            self._report(batch, False)
 
     def _plan(self, slot: Slot) -> None:
         slot.begun_at = self._simulation.now
@@ -224,5 +244,5 @@ class VirtualPool:
 
     def _go_on(self) -> None:
         for slot in self._slots:
-            if slot.batch is not None and not self._frozen:
+            if slot.batch is not None and not (self._frozen or slot.is_held):
                 self._plan(slot)

@@ -17,6 +17,7 @@ from meshwit.peer.worker import effects as do
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.worker_service import WorkerService
 from simulations.engine import Simulation
+from simulations.jobs.claims import Claims
 from simulations.jobs.device import Device
 from simulations.jobs.lab import (
     CODEC,
@@ -136,6 +137,20 @@ class SimulatedPool:
 
     def _begun(self, batch: VirtualBatch, number: int) -> None:
         self._runs[batch.number, number] = self._watch.task_started(self._me, self.opened[batch.step], number)
+
+    def connect_through(self, claims: Claims) -> None:
+        """Let the tasks of jobs that connect wait for a claim."""
+
+        def hold(batch: VirtualBatch, number: int, is_running: Callable[[], bool], go_on: Callable[[], None]) -> bool:
+            def connect() -> None:
+                self._watch.task_connected(opened, number)
+                go_on()
+
+            if connects := self._watch.connects((opened := self.opened[batch.step]).job):
+                claims.ask(opened, number, is_running, connect)
+            return connects
+
+        self.processes.hold = hold
 
     def _results(self, batch: VirtualBatch, found: list[tuple[int, Any, float]], over: bool) -> None:
         submitted = self._batches.pop(batch.number, None) if over else self._batches.get(batch.number)

@@ -6,6 +6,7 @@ from typing import Final
 from simulations.scenario import Scenario
 from simulations.scenarios.bulletin import BULLETIN
 from simulations.scenarios.churn import CHURN
+from simulations.scenarios.connected_jobs import CONNECTED_FAULTS, CONNECTED_SPLITS
 from simulations.scenarios.convergence import CONVERGENCE
 from simulations.scenarios.deaths import GOODBYE, KILLED, PULLED, PULLED_WIFI
 from simulations.scenarios.directory import SCENARIOS as DIRECTORY
@@ -47,6 +48,8 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         TAKEOVER_ONCE,
         TAKEOVER_PEOPLE,
         TAKEOVER_SPLITS,
+        CONNECTED_SPLITS,
+        CONNECTED_FAULTS,
         *SITES,
         *JOB_COSTS,
         BULLETIN,

@@ -119,7 +119,7 @@ def wait_for_ends(mesh: JobsMesh, patience_s: float = TAKES_OVER_S) -> None:
                     peer for peer in mesh.holders(job) if peer.id in mesh.running and peer.suits(mesh.software(job))
                 ]
                 resumed[job] = resumed.get(job, 0) + 1
-                if holders:
+                if holders := [peer.device for peer in mesh.leaders(job)] or holders:
                     mesh.resume(rng.choice(holders), job)
     for job in mesh.jobs:
         if mesh.holders(job):

@@ -21,8 +21,8 @@ class Jobs:
     async def needs_person(self, job: str) -> bool:
         return job in self.paused
 
-    async def resume(self, job: str, again: bool | None) -> str:
-        assert again is None
+    async def resume(self, job: str, again: bool | None, *, is_asked: bool) -> str:
+        assert again is None and not is_asked
         self.resumed.append(job)
         if job == "gone":
             raise PeerError("this device cannot lead it")

@@ -15,6 +15,7 @@ from meshwit.cli.output.terminal import format_duration, is_terminal, one_line
 from meshwit.cli.peer_selection import peer_for_jobs
 from meshwit.client.device.peer_names import sanitize_name
 from meshwit.client.jobs.job_names import describe_unreachable
+from meshwit.model.display_text import list_some
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.views import UNFINISHED
 
@@ -99,6 +100,8 @@ def format_state(job: JobView) -> str:
     """A job's state for a table."""
     if job.state == "running" and job.waiting:
         return "waiting"
+    if job.awaited:
+        return one_line(f"{job.state}, waits for {list_some(job.awaited)}", 60)
     lacks = job.failed and job.state == "completed"
     failures = f"{job.failed:,} {'failed' if job.program or job.kind in ('each', 'map') else 'skipped'}"
     delivery = "arriving" if job.is_arriving else "undelivered" if job.undelivered else ""

@@ -8,7 +8,7 @@ import msgspec
 
 from meshwit.cli.command_line import Argument, CommandLine
 from meshwit.cli.commands.jobs import format_shares
-from meshwit.cli.followed_job import GOES_ON, decide_hint, describe_wait, question
+from meshwit.cli.followed_job import GOES_ON, decide_hint, describe_awaited, describe_wait, override_hint, question
 from meshwit.cli.job_names import find_job
 from meshwit.cli.local_peer import AsJson, Home, On, report_errors
 from meshwit.cli.output.columns import format_fields
@@ -88,7 +88,10 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     yield "leader", "nobody" if job.state == "interrupted" else job.leader
     yield "standbys", ", ".join(job.standbys)
     yield "takeover", one_line(job.protection, 400)
-    if job.state == "interrupted":
+    if job.awaited:
+        yield "reason", describe_awaited(job)
+        yield "to do", override_hint(job)
+    elif job.state == "interrupted":
         yield "note", "a device that is off or unreachable may have continued it, or finished it"
         yield "to do", f"continue it from this device: meshwit resume {job.id}"
         yield "to do", GOES_ON

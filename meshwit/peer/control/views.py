@@ -372,6 +372,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         command, folder: set only if this job was asked for. The device that runs an attached command knows them,
             and so do its owner's devices if the job's folder was sent ahead.
         protection: whether it can end without its submitter, which leads it: `protected: …` or `not protected…`.
+        awaited: the devices that it waits for, since it has connected and they may be continuing it, or may have.
         file_notes: about files that its delivery did not replace, and those of a losing term. Set only on the
             submitter's device, if this job was asked for.
         runs: of a repeating job, the ids of its recent starts, the latest last. A missed start has no job.
@@ -420,6 +421,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     time_summary: str = ""
     has_timeline: bool = False
     protection: str = ""
+    awaited: list[str] = []
     command: str = ""
     folder: str = ""
     file_notes: list[str] = []

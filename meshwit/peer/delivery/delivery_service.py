@@ -43,7 +43,7 @@ from meshwit.peer.delivery.messages import (
     delivery_folder,
 )
 from meshwit.peer.delivery.missing_folders import describe_missing_folder
-from meshwit.peer.delivery.readiness import Obstacle, SentSoftware, find_obstacle
+from meshwit.peer.delivery.readiness import SENDING, UNCONFIRMED, Obstacle, SentSoftware, find_obstacle
 from meshwit.peer.delivery.record_feed import RecordFeed
 from meshwit.peer.delivery.sending_ahead import InputSending
 from meshwit.peer.delivery.software.software_feeds import SoftwareFeeds
@@ -174,6 +174,17 @@ class DeliveryService:
         """Check now whether a job or plan of this device must wait for its folder, and say why."""
         terms = self.find_own_terms(job)
         return await asyncio.to_thread(describe_missing_folder, terms) if terms else ""
+
+    async def try_release(
+        self, spec: JobSpec, standbys: Sequence[PeerId], *, requirements: Sequence[str] = ()
+    ) -> Obstacle:
+        """As `find_obstacle`, for a job that is led here. Without one, this device may be switched off from now on."""
+        obstacle = await self.find_obstacle(spec, standbys, requirements=requirements)
+        if obstacle.reason and obstacle is not SENDING:  # more software is sent now and then
+            self._replication.set_portable(spec.id, is_portable=False)
+        if obstacle.reason or not standbys or spec.submitter != self._engine.me:
+            return obstacle
+        return obstacle if await self._replication.release(spec.id) else UNCONFIRMED
 
     async def find_obstacle(
         self, spec: JobSpec, standbys: Sequence[PeerId], *, is_plan: bool = False, requirements: Sequence[str] = ()

@@ -178,7 +178,7 @@ class JobProtection:
             return _Protection("not protected: no other device has the job")
         names = ", ".join(sorted(map(self._engine.mesh.name_of, standbys)))
         spec = self._replication.stored_jobs.specs[running.id]
-        obstacle = await self._deliveries.find_obstacle(spec, standbys, requirements=requirements)
+        obstacle = await self._deliveries.try_release(spec, standbys, requirements=requirements)
         if obstacle.reason:
             state = "not protected yet" if obstacle.is_temporary else "not protected"
             return _Protection(f"{state}: the job is stored on {names} too, but {obstacle.reason}")

@@ -52,6 +52,7 @@ class Obstacle(NamedTuple):
 
 
 SENDING: Final = Obstacle("its software is still being sent", is_temporary=True)
+UNCONFIRMED: Final = Obstacle("no other device has confirmed that it would continue it", is_temporary=True)
 
 
 def describe_protection(standbys: str, device: str, caveat: str) -> str:

@@ -59,6 +59,7 @@ class InputSending:
         self._receiving: dict[str, Sequence[BlobRef]] = {}
         self._missing: dict[tuple[str, PeerId], set[bytes]] = {}
         self._replication.is_own, self._replication.admit = engine.mesh.is_own, self.admit
+        self._replication.reach = engine.mesh.reach
         engine.services.calls.serve("received-bytes", str, self._count_received)
         engine.services.calls.serve("offered-files", _OfferedFiles, self._fetch_offered)
         engine.services.calls.serve("package-room", object, self._report_room)

@@ -9,12 +9,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from meshwit.gossip.effects import DeathReason, MemberDied, MemberLeft
 from meshwit.model.ids import PeerId, short_id
 from meshwit.model.network_path import NetworkPath, differs
 from meshwit.peer.jobs.job_services import JobServices
 from meshwit.peer.jobs.standby_ranking import is_steady, rank_standbys
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.mesh import peer_records
+from meshwit.peer.mesh.gossip_service import MemberEvent
 from meshwit.peer.mesh.neighbour_selection import LINKS_MAX
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.timers.delayed_call import DelayedCall
@@ -67,6 +69,12 @@ class AvailablePeers:
     def link_down(self) -> None:
         """The link to a peer has ended."""
         self._rank_standbys()
+
+    def member_event(self, event: MemberEvent) -> None:
+        """Tell the jobs of a member that is gone, and whether it may still be running."""
+        if self._services.replicated is not None and isinstance(event, MemberDied | MemberLeft):
+            has_stopped = isinstance(event, MemberLeft) or event.why is DeathReason.REFUSED
+            self._services.replicated.replication.died(event.peer, has_stopped=has_stopped)
 
     def record_changed(self, owner: PeerId, topic: str) -> None:
         """Use a new record of a peer."""

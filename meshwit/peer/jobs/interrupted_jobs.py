@@ -2,7 +2,8 @@
 
 Jobs that a user paused, cancelled or must decide on are left alone. A job that needs its submitter's files resumes
 there when that device returns. Any peer with a job's records may resume it: only the latest results can be missing,
-and those are recomputed. If two start at once, failover keeps one.
+and those are recomputed. If two start at once, failover keeps one. A job that has connected must not repeat them, so it
+waits for all devices that may have later records.
 """
 
 import asyncio
@@ -14,6 +15,7 @@ from typing import Final, Protocol
 
 import msgspec
 
+from meshwit.model.display_text import list_some
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.jobs.known_jobs import HELD, INTERRUPTED
 from meshwit.peer.timers.ticks import next_tick
@@ -45,7 +47,7 @@ class ResumableJobs(Protocol):
     async def needs_person(self, job: str) -> bool:
         """True if a user paused the job or must decide on it. Raises PeerError."""
 
-    async def resume(self, job: str, again: bool | None) -> str:
+    async def resume(self, job: str, again: bool | None, *, is_asked: bool) -> str:
         """Resume a leaderless job. Raises PeerError."""
 
 
@@ -89,7 +91,7 @@ class InterruptedJobs:
     async def _offer(self) -> None:
         await asyncio.sleep(OFFER_AFTER_S)
         for job in self._jobs.interrupted()[:OFFERED_MAX]:
-            how = "it is waiting for you"
+            how = f"it waits for {list_some(job.awaited)}, or for you" if job.awaited else "it is waiting for you"
             with contextlib.suppress(PeerError):
                 if self._may_resume(job) and not await self._waits_for_person(job.id):
                     how = "it continues when half of the devices are back, or at once"
@@ -106,7 +108,7 @@ class InterruptedJobs:
         return bool(found)
 
     def _may_resume(self, view: JobView) -> bool:
-        return view.state == INTERRUPTED or (view.state == HELD and view.submitter == self._name)
+        return not view.awaited and (view.state == INTERRUPTED or (view.state == HELD and view.submitter == self._name))
 
     def _is_time(self, now: float) -> bool:
         """True if enough devices have been back for a moment, or if they were waited for long enough."""
@@ -132,7 +134,7 @@ class InterruptedJobs:
         with contextlib.suppress(TrustError):  # a full disk
             counted = dict([*times.items(), (view.id, times.get(view.id, 0) + 1)][-1000:])
             save_private(self._file, msgspec.json.encode(counted))
-        await self._jobs.resume(view.id, None)
+        await self._jobs.resume(view.id, None, is_asked=False)
         self._notify("resumed", f"the job {view.id} ({view.name} of {view.file}) was interrupted and continues here")
 
     async def _waits_for_person(self, job: str) -> bool:

@@ -53,6 +53,7 @@ from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
 from meshwit.peer.leader.steps.call_layout import choose_layout, list_controllers_elsewhere
 from meshwit.peer.leader.steps.step_settings import StepSettings, with_job_needs
 from meshwit.peer.leader.stream_leader import StreamLeader
+from meshwit.peer.mesh.gossip_service import MemberEvent
 from meshwit.peer.mesh.peer_records import MEMBER
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.protocol.job_script import JobScript
@@ -144,6 +145,10 @@ class JobRequests:
         """The link to a peer has ended."""
         self.engine.unlinked(peer)
         self._peers.link_down()
+
+    def member_event(self, event: MemberEvent) -> None:
+        """Gossip has news of a member."""
+        self._peers.member_event(event)
 
     def path_measured(self, peer: PeerId) -> None:
         """The path to a linked peer has changed."""
@@ -409,8 +414,10 @@ class JobRequests:
         self.engine.services.worker_service.admission.set_environment(job, environment)
         self.engine.services.leader_service.set_variables(job, None)  # steps that are open keep the earlier ones
 
-    async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
-        """Resume a leaderless job. Raises PeerError."""
+    async def resume(
+        self, job: str, again: bool | None, items: Collection[int] | None = None, *, is_asked: bool = True
+    ) -> str:
+        """Resume a leaderless job; with `is_asked` even if another device may have continued it. Raises PeerError."""
         replicated = self.engine.replicated
         if replicated is None:
             raise PeerError("this peer stores no jobs")
@@ -423,8 +430,8 @@ class JobRequests:
         except PeerError:  # any standby may continue a job that was only interrupted
             if again is not None or replicated.replication.is_over(job) or await self.needs_person(job):
                 raise
-            may_reopen = False  # its end may yet arrive here
-        await replicated.resume(job, again, items, may_reopen=may_reopen)
+            may_reopen = is_asked = False  # its end may yet arrive here, and only its owner may risk repeats
+        await replicated.resume(job, again, items, may_reopen=may_reopen, is_asked=is_asked)
         return job
 
     async def needs_person(self, job: str) -> bool:

@@ -57,9 +57,12 @@ class JobResumer:
         self._scripts = scripts
         self._kept: dict[str, tuple[Term | None, PackedWork]] = {}
 
-    async def resume(self, job: str, again: bool | None, items: Collection[int] | None, *, may_reopen: bool) -> None:
+    async def resume(
+        self, job: str, again: bool | None, items: Collection[int] | None, *, may_reopen: bool, is_asked: bool
+    ) -> None:
         """Resume a job. `again` reruns run-once work that may have run; False fails it. For a completed job, reruns
-        these `items`, or all skipped ones. A job that has ended is refused unless `may_reopen`. Raises PeerError."""
+        these `items`, or all skipped ones. A job that has ended is refused unless `may_reopen`. For `is_asked`,
+        see `ReplicationService.resume`. Raises PeerError."""
         kept = PackedWork()
 
         async def plan() -> ResumePlan:
@@ -71,7 +74,7 @@ class JobResumer:
 
         decisions = None if again is None else partial(_decisions, again)
         try:
-            if await self._replication.resume(job, decisions, plan=plan if may_reopen else None):
+            if await self._replication.resume(job, decisions, plan=plan if may_reopen else None, is_asked=is_asked):
                 self._kept[job] = self._replication.term(job), kept
         except CannotLeadError as reason:
             hint = f"resume it on one that can, or end it: meshwit cancel {job}"

@@ -336,6 +336,7 @@ class KnownJobs:
             has_tasks=self._leader_service.has_tasks(job),
             waiting=job.waiting,
             protection=job.protection if state is JobState.RUNNING else "",
+            awaited=self._list_awaited(job.id) if shown in ("paused", HELD) else [],
             overdue=describe_overdue(job.overdue, ticket.kind) if state is JobState.RUNNING else "",
             **ticket_fields(ticket),
             **expected,
@@ -357,7 +358,14 @@ class KnownJobs:
         if tracked is None:
             return view
         standbys = [self._name_of(peer) for peer in tracked.standbys]
-        return msgspec.structs.replace(view, leader=self._name_of(tracked.term.leader), standbys=standbys)
+        awaited = self._list_awaited(spec.id) if state in (INTERRUPTED, HELD) else []
+        return msgspec.structs.replace(
+            view, leader=self._name_of(tracked.term.leader), standbys=standbys, awaited=awaited
+        )
+
+    def _list_awaited(self, job: str) -> list[str]:
+        awaited = self._replicated.replication.core.list_awaited(job) if self._replicated is not None else ()
+        return sorted(map(self._name_of, awaited))
 
 
 def ticket_fields(ticket: JobTicket) -> dict[str, Any]:
@@ -439,5 +447,5 @@ def _rank(view: JobView) -> tuple[int, bool, int]:
     else:
         state = 0 if view.state == INTERRUPTED else 1 if view.state == HELD else 2
     # For a held job the view with the question is better, for a running one the leader's, which has numbers.
-    details = sum(1 for detail in (view.peers, view.has_tasks, view.protection) if detail)
+    details = sum(1 for detail in (view.peers, view.has_tasks, view.protection, view.awaited) if detail)
     return state, bool(view.held_question), view.done + details

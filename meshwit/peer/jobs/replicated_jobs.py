@@ -28,7 +28,8 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.jobs import recovered_values
 from meshwit.peer.jobs.device_interface import JobDevice
 from meshwit.peer.jobs.earlier_runs import same_runs
-from meshwit.peer.jobs.job_resumer import JobResumer
+from meshwit.peer.jobs.job_resumer import JobResumer, has_files
+from meshwit.peer.jobs.split_pauses import SplitPauses
 from meshwit.peer.jobs.stored_outcomes import StoredOutcomes
 from meshwit.peer.leader.effects import Effect, RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.leader.leader_service import LeaderService, new_id
@@ -131,6 +132,7 @@ class ReplicatedJobs:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._scripts = device.script_host()
         self._resumer = JobResumer(self.replication, self._scripts)
+        self._pauses = SplitPauses(leader_service, self.replication, self._jobs.get)
         self._outcomes = StoredOutcomes(self.replication, self._scripts, self._software, self._builds)
 
     async def close(self) -> None:
@@ -273,6 +275,8 @@ class ReplicatedJobs:
         running = self._add_job(
             spec, leader, roots, self.replication.begin(spec, buffers, [str(root) for root in roots])
         )
+        if not spec.has_folder and not (spec.delivery is None and has_files(script, spec.name)):
+            self.replication.set_portable(spec.id, is_portable=True)  # otherwise that depends on what is sent ahead
         if on_event is not None:
             running.feed.watch(on_event)
         _log.info("leads the job %s, %s", spec.id, spec.name)
@@ -303,6 +307,7 @@ class ReplicatedJobs:
         self._leader_service.run(running, elapsed)
         if obstacle:
             self._leader_service.fail(running, obstacle)
+        self._pauses.update(running.id)
 
     def _select_usable(self, job: str, replay: Replay) -> Replay:
         """Outside the view, only the submitter's own results match the folder that a job has sent ahead."""
@@ -340,12 +345,18 @@ class ReplicatedJobs:
         return spec.id not in self._upgraded and bool(list_other_builds(self._builds, spec.builds or {}))
 
     async def resume(
-        self, job: str, again: bool | None, items: Collection[int] | None = None, *, may_reopen: bool = True
+        self,
+        job: str,
+        again: bool | None,
+        items: Collection[int] | None = None,
+        *,
+        may_reopen: bool = True,
+        is_asked: bool = True,
     ) -> None:
         """See `JobResumer.resume`. It accepts another build, such as one that fixes the job. Raises PeerError."""
         self._upgraded.add(job)
         try:
-            await self._resumer.resume(job, again, items, may_reopen=may_reopen)
+            await self._resumer.resume(job, again, items, may_reopen=may_reopen, is_asked=is_asked)
         except PeerError:
             self._upgraded.discard(job)
             raise
@@ -559,9 +570,14 @@ class ReplicatedJobs:
             effects = running.leader.intended(intent.step, intent.peer, intent.numbers, now)
             self._leader_service.perform(running, effects)
 
+    def awaited_changed(self, job: str) -> None:
+        """Pause a job that is led here if it waits for other devices, or let it go on."""
+        self._pauses.update(job)
+
     def step_down(self, job: str, term: Term, over: bool) -> None:
         """Stop leading a job: another peer leads it by `term`, or has led it to its end."""
         running = self._jobs.pop(job, None)
+        self._pauses.forget(job)
         if self.folders is not None:
             self.folders.close(job)
         if running is not None:
@@ -609,10 +625,12 @@ class ReplicatedJobs:
     def paused(self, running: RunningJob, paused: bool) -> None:
         """Record that a job was paused or resumed."""
         self.replication.paused(running.id, paused)
+        self._pauses.steered(running.id, is_paused=paused)
 
     def ended(self, running: RunningJob) -> None:
         """Record the outcome of a job."""
         self._restarts.pop(running.id, None)
+        self._pauses.forget(running.id)
         if self._jobs.pop(running.id, None) is not None:
             leader = running.leader
             assert isinstance(leader, ScriptLeader)

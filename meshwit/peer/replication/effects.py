@@ -3,7 +3,7 @@
 import msgspec
 
 from meshwit.model.ids import PeerId
-from meshwit.peer.protocol.replication import LogId, SuccessionMessage, Term
+from meshwit.peer.protocol.replication import Electorate, LogId, SuccessionMessage, Term
 
 
 class SendToPeer(msgspec.Struct, frozen=True):
@@ -83,6 +83,19 @@ class TermChanged(msgspec.Struct, frozen=True):
     took_over: bool
 
 
+class RecordElectorate(msgspec.Struct, frozen=True):
+    """Add an electorate to the local log at once, and report the log's length to `Leadership.recorded`."""
+
+    job: str
+    electorate: Electorate
+
+
+class AwaitedChanged(msgspec.Struct, frozen=True):
+    """A job waits for other devices than before, or for none; see `Leadership.list_awaited`."""
+
+    job: str
+
+
 type Effect = (
     SendToPeer
     | SendSpec
@@ -93,6 +106,8 @@ type Effect = (
     | JobReplicated
     | RecordsLearned
     | TermChanged
+    | RecordElectorate
+    | AwaitedChanged
 )
 
 

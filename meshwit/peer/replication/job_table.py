@@ -34,7 +34,7 @@ class JobTable(dict[str, TrackedJob]):
     def will_continue(self, job_id: str) -> bool:
         """True if a job has a leader, or this peer takes it over once the lease of the lost one ends."""
         job = self.get(job_id)
-        return job is not None and (job.is_led or job.state is FailoverState.STANDBY)
+        return job is not None and (job.is_led or (job.state is FailoverState.STANDBY and not job.standing.awaited))
 
     def is_followed(self, job_id: str) -> bool:
         """True if another peer has part of this peer's log and could resume the job."""

@@ -1,7 +1,8 @@
 """Track each known job's leader and standbys, and decide when a leader steps down. Core.
 
-`failover_states` defines a job's states and transitions, `takeover_time` decides when a standby takes over, and
-`log_replication` copies logs to standbys. This module knows only the length of a log, not its content.
+`failover_states` defines a job's states and transitions, `takeover_time` decides when a standby takes over,
+`log_replication` copies logs to standbys, and `winning_side` keeps a job that has connected on one side of a split.
+This module knows only the length of a log and its latest electorate.
 
 Members are trusted: one can take over a job with a false term, but cannot change another's records. Invalid numbers
 are ignored.
@@ -14,11 +15,14 @@ from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.replication import (
     LOGS_MAX,
+    Electorate,
     LeaderHeartbeat,
     LeaderNotice,
     LeaderQuery,
     LogId,
     LogPositions,
+    SideQuery,
+    SideReport,
     StandbyRefusal,
     SuccessionMessage,
     Term,
@@ -32,6 +36,7 @@ from meshwit.peer.replication.log_replication import LogReplication
 from meshwit.peer.replication.settings import BEAT_S, RESTORED_MAX, STANDBYS_MAX
 from meshwit.peer.replication.takeover_time import Liveness, next_term, takeover_due
 from meshwit.peer.replication.tracked_job import Lease, TrackedJob
+from meshwit.peer.replication.winning_side import WinningSide
 
 
 class Leadership:
@@ -51,6 +56,7 @@ class Leadership:
         self._linked: set[PeerId] = set()
         self._effects = do.EffectQueue()
         self._logs = LogReplication(me, self.jobs, self._linked, self._effects, may_hold)
+        self._sides = WinningSide(me, self._linked, self._effects, self._logs)
         self._restored: deque[str] = deque(maxlen=RESTORED_MAX)
         self._heartbeat_due = float("-inf")
 
@@ -60,19 +66,32 @@ class Leadership:
         """Give a job only the standbys that pass this test, as long as there are any."""
         self._logs.is_preferred = is_preferred
 
+    def find_submitters(self, submitter_of: Callable[[str], PeerId | None]) -> None:
+        """Look up the peer that a job was submitted to with this function."""
+        self._sides.submitter_of = submitter_of
+
     def lead(self, job_id: str, standbys: int, now: float) -> list[do.Effect]:
         """Lead a new job; its first record is on its way to the disk."""
         job = self.jobs[job_id] = TrackedJob(OwnEvent.SUBMITTED, Term(1, 0, self.me), now)
         self._begin(job_id, job, standbys, took_over=False)
         return self._effects.take()
 
-    def restore(self, job_id: str, versions: Versions, term: Term, outcome: JobState | None, now: float) -> None:
+    def restore(
+        self,
+        job_id: str,
+        versions: Versions,
+        term: Term,
+        outcome: JobState | None,
+        now: float,
+        electorate: Electorate | None = None,
+    ) -> None:
         """Add a job whose logs were found on disk."""
         event = OwnEvent.FOUND if outcome is None else OwnEvent.FOUND_ENDED
         job = self.jobs[job_id] = TrackedJob(event, term, now)
         job.versions = dict(versions)
         job.coming = dict(versions)
         job.outcome = outcome
+        job.standing.electorate, job.standing.is_unsure = electorate, True
         self._restored.append(job_id)
 
     def gather(self, job_id: str) -> list[do.Effect]:
@@ -88,14 +107,19 @@ class Leadership:
         return self._effects.take()
 
     def resume(
-        self, job_id: str, elapsed: float, standbys: int, now: float, *, to_end: bool = False
+        self, job_id: str, elapsed: float, standbys: int, now: float, *, to_end: bool = False, is_asked: bool = True
     ) -> list[do.Effect]:
-        """Resume a job from the local records; with `to_end`, only finalize it as cancelled."""
+        """Resume a job from the local records; with `to_end`, only finalize it as cancelled.
+
+        If a person has not asked for it, its tasks connect only once all devices that may have later records follow.
+        """
         job = self.jobs[job_id]
+        without = frozenset[LogId]() if job.is_over else self._sides.list_rival_logs(job)
+        job.standing.is_unsure = not is_asked
         job.on(OwnEvent.REOPENED if job.is_over else OwnEvent.RESUMED)
         job.cancelled = to_end
         job.origin = now - elapsed
-        self._resume_job(job_id, job, standbys, now)
+        self._resume_job(job_id, job, standbys, now, without=without, is_override=is_asked)
         return self._effects.take()
 
     def restart(self, job_id: str, now: float) -> list[do.Effect]:
@@ -125,6 +149,61 @@ class Leadership:
         """Forget a job that this peer took over and cannot lead: another standby will."""
         self.jobs.drop(job_id)
 
+    # --- sides of a split ------------------------------------------------------------------------------------------
+
+    def leading_term(self, job_id: str) -> Term | None:
+        """The term of a job that runs under this leader."""
+        job = self.jobs.get(job_id)
+        return job.term if job is not None and job.state is FailoverState.LEADING else None
+
+    def connect(self, job_id: str) -> list[do.Effect]:
+        """A task of a job that runs here is about to do what cannot be undone."""
+        job = self.jobs[job_id]
+        job.standing.wants_connection = True
+        self._sides.advance(job_id, job)
+        return self._effects.take()
+
+    def set_portable(self, job_id: str, *, is_portable: bool, is_released: bool = False) -> list[do.Effect]:
+        """Say whether standbys could continue a job that runs here, and whether its submitter may be switched off."""
+        job = self.jobs[job_id]
+        job.standing.is_portable = is_portable
+        job.standing.is_released |= is_released
+        self._sides.advance(job_id, job)
+        return self._effects.take()
+
+    def override(self, job_id: str) -> list[do.Effect]:
+        """A person has decided that a job which waits for other devices goes on here."""
+        job = self.jobs[job_id]
+        self._sides.override(job_id, job)
+        self._sides.advance(job_id, job)
+        return self._effects.take()
+
+    def recorded(self, job_id: str, electorate: Electorate, count: int) -> list[do.Effect]:
+        """An electorate is among the first `count` records of the local log."""
+        job = self.jobs[job_id]
+        if job.standing.electorate == electorate:
+            job.standing.recorded_at = count
+            self._sides.advance(job_id, job)
+        return self._effects.take()
+
+    def confirm(self, job_id: str) -> tuple[int, list[do.Effect]]:
+        """See `WinningSide.confirm`."""
+        return self._sides.confirm(job_id, self.jobs[job_id]), self._effects.take()
+
+    def is_confirmed(self, job_id: str, count: int, question: int = 0) -> bool:
+        """See `WinningSide.is_confirmed`."""
+        is_leading = self.leading_term(job_id) is not None
+        return is_leading and self._sides.is_confirmed(job_id, self.jobs[job_id], count, question)
+
+    def is_released(self, job_id: str) -> bool:
+        """Whether standbys have stored that they go on without this leader."""
+        electorate = self.jobs[job_id].standing.electorate if self.is_confirmed(job_id, 0) else None
+        return electorate is not None and electorate.is_released and len(electorate.voters) > 1
+
+    def list_awaited(self, job_id: str) -> tuple[PeerId, ...]:
+        """See `WinningSide.list_awaited`."""
+        return self._sides.list_awaited(self.jobs[job_id]) if job_id in self.jobs else ()
+
     # --- local and remote logs ---------------------------------------------------------------------------------------
 
     def written(self, job_id: str, count: int) -> list[do.Effect]:
@@ -141,10 +220,19 @@ class Leadership:
         if job is not None and job.is_led_here:
             job.replicas.unwritable = True
             self._logs.report_durable(job_id, job)
+            self._sides.advance(job_id, job)
         return self._effects.take()
 
-    def stored(self, job_id: str, log: LogId, count: int, outcome: JobState | None, now: float) -> list[do.Effect]:
-        """`count` records of a log are on disk with their blobs; `outcome` is set if they include the end record."""
+    def stored(
+        self,
+        job_id: str,
+        log: LogId,
+        count: int,
+        outcome: JobState | None,
+        now: float,
+        electorate: Electorate | None = None,
+    ) -> list[do.Effect]:
+        """`count` records of a log are on disk with their blobs. `outcome` and `electorate` are from the new ones."""
         job = self.jobs.get(job_id)
         if job is None:
             return []
@@ -152,7 +240,11 @@ class Leadership:
             job.replicas.unwritable = False
             job.replicas.stored = max(job.replicas.stored, count)
             self._logs.report_durable(job_id, job)
+            self._sides.advance(job_id, job)
             return self._effects.take()
+        if job.state is FailoverState.LEADING and job.standing.is_outdated_by(electorate):
+            self._stand_down(job_id, job, now)
+        self._sides.learn(job, electorate)
         grown = count > job.versions.get(log, 0)
         job.versions[log] = max(count, job.versions.get(log, 0))
         job.coming[log] = max(count, job.coming.get(log, 0))
@@ -173,6 +265,7 @@ class Leadership:
         if job is not None:
             job.coming = dict(job.versions)
             if not job.is_led_here:
+                job.standing.is_unsure = True
                 if job.state is FailoverState.STANDBY:
                     job.on(OwnEvent.REFUSED)
                 self._effects.say(job.term.leader, StandbyRefusal(job_id, why[:400]))
@@ -207,6 +300,10 @@ class Leadership:
         if peer != term.leader or not _is_sane(term):
             return False, self._effects.take()
         job = self.jobs.get(job_id)
+        if job is not None and term > job.term and job.standing.has_connected:
+            # Its notice came first, and was ignored.
+            self._effects.say(peer, StandbyRefusal(job_id, "knows of later connections", needs_mandate=True))
+            return False, self._effects.take()
         self._handle_notice(peer, LeaderNotice(job_id, term, list(job.standbys) if job is not None else []), now)
         return self.jobs[job_id].term == term, self._effects.take()
 
@@ -225,6 +322,9 @@ class Leadership:
         if durable or missed_terms:
             job.needed = term.log, max(1, durable)
         self.jobs.time(job_id)
+        standing = job.standing
+        standing.end_poll()
+        standing.is_unsure &= standing.announced is None or standing.announced.term != term
         job.lease.heard_at = now
         job.lease.left_at = None if term.leader in self._linked else now
         job.versions = dict(versions)
@@ -245,10 +345,25 @@ class Leadership:
                 job = self.jobs.get(job_id)
                 if job is not None and len(message.counts) <= LOGS_MAX:
                     self._logs.positions(job_id, job, peer, message)
+                    self._sides.advance(job_id, job)
+            case StandbyRefusal(job=job_id, needs_mandate=True):
+                if (job := self.jobs.get(job_id)) is not None:
+                    self._sides.put_off(job_id, job, peer)
             case StandbyRefusal(job=job_id, why=why):
                 job = self.jobs.get(job_id)
                 if job is not None:
+                    if peer in job.replicas.standbys:
+                        self._sides.abstain(job, peer)
                     self._logs.refused(job_id, job, peer, why[:400])
+                    self._sides.advance(job_id, job)
+            case SideQuery(job=job_id, question=question):
+                if (job := self.jobs.get(job_id)) is not None:
+                    self._sides.answer(job_id, job, peer, question, now)
+            case SideReport(job=job_id):
+                if (job := self.jobs.get(job_id)) is not None and self._sides.take_report(job, peer, message):
+                    if job.state is FailoverState.LEADING and job.standing.is_outdated_by(message.electorate):
+                        self._stand_down(job_id, job, now)
+                    self._sides.advance(job_id, job)
             case LeaderQuery(job=job_id):
                 job = self.jobs.get(job_id)
                 if job is not None:
@@ -272,18 +387,30 @@ class Leadership:
                 self._effects.say(peer, job.notice(job_id, self.me))
             elif job.is_idle and job.versions and (job.outcome is None or job_id in self._restored):
                 self._effects.say(peer, LeaderQuery(job_id))  # it may know of a later end
+            self._sides.advance(job_id, job)
         return self._effects.take()
 
     def unlinked(self, peer: PeerId, now: float) -> list[do.Effect]:
         """The connection to a peer has ended, or the peer is known to be dead."""
         self._linked.discard(peer)
-        self.liveness.unlinked(peer)
+        self.liveness.unlinked(peer, now)
         for job_id, job in self.jobs.items():
             if job.term.leader == peer and job.lease.left_at is None:
                 job.lease.left_at = now
                 job.lease.confirmed = False  # its process may have restarted
+            self._sides.unlinked(job, peer)
             if job.is_led_here:
                 self._logs.lost(job_id, job, peer)
+                self._sides.advance(job_id, job)
+        return self._effects.take()
+
+    def died(self, peer: PeerId, now: float, *, has_stopped: bool) -> list[do.Effect]:
+        """A peer is taken for dead. With `has_stopped` that is certain: it has left, or its host refuses links."""
+        if self.liveness.note_death(peer, now, is_linked=peer in self._linked, has_stopped=has_stopped):
+            for job_id, job in self.jobs.items():
+                if not job.is_over:
+                    self._sides.abstain(job, peer)
+                    self._sides.advance(job_id, job)
         return self._effects.take()
 
     def rank(self, candidates: Iterable[PeerId]) -> list[do.Effect]:
@@ -292,6 +419,7 @@ class Leadership:
         for job_id, job in self.jobs.timed.items():
             if job.state is FailoverState.LEADING:
                 self._logs.appoint(job_id, job)
+                self._sides.advance(job_id, job)
         return self._effects.take()
 
     # --- time --------------------------------------------------------------------------------------------------------
@@ -307,9 +435,10 @@ class Leadership:
                 continue
             if job.is_behind:
                 job.on(OwnEvent.LEFT_BEHIND)
-            else:
+            elif self._sides.poll(job_id, job, now):
                 job.on(OwnEvent.LEASE_ENDED)
-                self._resume_job(job_id, job, job.standbys_wanted or len(job.standbys), now)
+                without = self._sides.list_rival_logs(job)
+                self._resume_job(job_id, job, job.standbys_wanted or len(job.standbys), now, without=without)
         return self._effects.take()
 
     def next_deadline(self) -> float | None:
@@ -333,24 +462,36 @@ class Leadership:
 
     # --- terms -------------------------------------------------------------------------------------------------------
 
-    def _begin(self, job_id: str, job: TrackedJob, standbys: int, *, took_over: bool) -> None:
+    def _begin(
+        self, job_id: str, job: TrackedJob, standbys: int, *, took_over: bool, is_override: bool = False
+    ) -> None:
         """Lead a job under its current term."""
         self.jobs.time(job_id)
         self._logs.begin(job_id, job, min(standbys, STANDBYS_MAX))
         self._effects.add(do.TermChanged(job_id, job.term, took_over))
+        self._sides.begin(job_id, job, is_override=is_override)
         self._logs.announce(job_id, job, took_over=took_over)
+        self._sides.advance(job_id, job)
         self.jobs.make_room(job_id)
 
     def _resume_job(
-        self, job_id: str, job: TrackedJob, standbys: int, now: float, *, without: frozenset[LogId] = frozenset()
+        self,
+        job_id: str,
+        job: TrackedJob,
+        standbys: int,
+        now: float,
+        *,
+        without: frozenset[LogId] = frozenset(),
+        is_override: bool = False,
     ) -> None:
         """Resume a job under the next term, excluding the logs in `without`."""
         before = {job.term.leader, *job.standbys, *(leader for _, leader in job.versions)}
+        self._sides.inherit(job_id, job)
         job.term = next_term(job, self.me)
         job.outcome = job.rumoured_end = None
         job.parted |= {peer for peer in before if peer != self.me and peer not in self._linked}
         self._effects.add(do.TakeOver(job_id, job.term, now - job.origin, job.cancelled, without))
-        self._begin(job_id, job, standbys, took_over=True)
+        self._begin(job_id, job, standbys, took_over=True, is_override=is_override)
 
     def _handle_notice(self, peer: PeerId, notice: LeaderNotice, now: float) -> None:
         """A peer says who leads a job."""
@@ -360,15 +501,20 @@ class Leadership:
         if job is None:
             job = self.jobs[notice.job] = TrackedJob(PeerEvent.ANNOUNCED, notice.term, now)
             job.lease.took_over = notice.took_over
+            job.standing.announced = notice.electorate
             self.jobs.make_room(notice.job)
             self._effects.add(do.TermChanged(notice.job, notice.term, notice.took_over))
         elif notice.term < job.term:
             self._effects.say(peer, job.notice(notice.job, self.me))
             return
+        elif notice.term > job.term and job.standing.outdates(notice.electorate):
+            self._resist_term(peer, notice, job, now)
+            return
         elif notice.term > job.term:
             has_led = job.is_led_here or (job.is_over and job.term.leader == self.me)
             is_unled = notice.over is JobState.HELD or (notice.left and notice.over is None and job.is_led_here)
-            if has_led and is_unled and (job.is_over or not self.has_folder(notice.job)):
+            may_ignore = not job.standing.is_outdated_by(notice.electorate)
+            if has_led and is_unled and may_ignore and (job.is_over or not self.has_folder(notice.job)):
                 self._supersede_term(notice, job, now)
                 return
             self._on_higher_term(notice, job, now)
@@ -385,6 +531,7 @@ class Leadership:
     def _handle_leader_status(self, leader: PeerId, notice: LeaderNotice, job: TrackedJob, now: float) -> None:
         """Handle a status notice from the job's leader."""
         job.rumoured_end = notice.over
+        job.standing.announced = notice.electorate or job.standing.announced
         job.lease.confirmed = notice.over is None and not notice.left
         job.cancelled |= notice.over is JobState.CANCELLED
         if notice.left and notice.over is None:
@@ -432,6 +579,22 @@ class Leadership:
         job.lease = Lease(now, took_over=took_over, linked=notice.term.leader in self._linked)
         job.outcome = job.rumoured_end = None  # a question has been decided; an outcome is overruled
         job.cancelled = False
+        job.standing.announced = notice.electorate
+        job.standing.end_poll()
+
+    def _resist_term(self, peer: PeerId, notice: LeaderNotice, job: TrackedJob, now: float) -> None:
+        """Handle a higher term whose leader lacks records of connections. It has no mandate, so it has made none."""
+        is_new = notice.term.epoch > job.standing.rival_epoch
+        job.standing.rival_epoch = max(notice.term.epoch, job.standing.rival_epoch)
+        if job.is_led_here or job.is_over:
+            self._supersede_term(notice, job, now)
+        elif is_new and job.term.leader in self._linked and job.term.leader != peer:
+            self._effects.say(job.term.leader, notice)
+
+    def _stand_down(self, job_id: str, job: TrackedJob, now: float) -> None:
+        """Stop leading a job that has connected elsewhere, although no higher term is known."""
+        self._effects.add(do.StepDown(job_id, job.term))
+        self._follow(job.notice(job_id, self.me), job, now, took_over=False)
 
     def _supersede_term(self, notice: LeaderNotice, job: TrackedJob, now: float) -> None:
         """Resume above a higher term that has no active leader: that leader finished, restarted, or holds the job on
@@ -455,6 +618,7 @@ class Leadership:
             if job.term.leader == peer and job.term.epoch == epoch:
                 job.lease.heard_at = now
                 job.origin = now - max(0.0, elapsed)
+                job.standing.end_poll()
             elif epoch < job.term.epoch or (epoch == job.term.epoch and peer != job.term.leader):
                 self._effects.say(peer, job.notice(job_id, self.me))
 

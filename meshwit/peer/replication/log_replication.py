@@ -1,8 +1,8 @@
 """Replication of the logs that this peer writes as a leader: appoints standbys, sends them missing records, and reports
 durable ones. Core; who leads is decided in `leadership`.
 
-A record is durable when it is on this disk and at all standbys. Nothing waits for a majority: one holder of a log is
-enough to resume a job.
+A record is durable when it is on this disk and at all standbys. Nothing here waits for a majority: one holder of a log
+is enough to resume a job, unless it has connected (`winning_side`).
 """
 
 from collections.abc import Callable, Sequence, Set
@@ -12,6 +12,7 @@ from meshwit.peer.protocol.replication import LeaderHeartbeat, LogPositions, Ver
 from meshwit.peer.replication import effects as do
 from meshwit.peer.replication.failover_states import FailoverState, OwnEvent
 from meshwit.peer.replication.job_table import JobTable
+from meshwit.peer.replication.settings import STANDBYS_MAX
 from meshwit.peer.replication.tracked_job import Replicas, Standby, TrackedJob
 
 
@@ -67,13 +68,33 @@ class LogReplication:
             if len(replicas.standbys) >= job.standbys_wanted:
                 break
             if peer not in replicas.standbys and peer not in replicas.refused and self._may_hold(job_id, peer):
-                replicas.standbys[peer] = Standby()
+                self._add(job_id, job, peer)
                 if not preferred:
                     replicas.unpreferred |= {peer}
-                job.standbys = (*job.standbys, peer)
-                self._effects.add(do.SendSpec(peer, job_id, job.term, replicas.durable))
                 changed = True
         return changed
+
+    def enlist(self, job_id: str, job: TrackedJob, voters: Sequence[PeerId]) -> None:
+        """Appoint voters that have come back, even if others have taken their places."""
+        replicas = job.replicas
+        for peer in voters:
+            is_able = peer in self._linked and peer in self.candidates and self._may_hold(job_id, peer)
+            is_new = peer not in replicas.standbys and peer not in replicas.refused
+            if is_able and is_new and len(replicas.standbys) < STANDBYS_MAX:
+                self._add(job_id, job, peer)
+                self.announce(job_id, job)
+
+    def repeat_requests(self, job_id: str, job: TrackedJob) -> None:
+        """Ask the standbys again that follow only a leader with a mandate."""
+        for peer, standby in job.replicas.standbys.items():
+            if standby.needs_mandate:
+                standby.needs_mandate = False
+                self._effects.add(do.SendSpec(peer, job_id, job.term, job.replicas.durable))
+
+    def _add(self, job_id: str, job: TrackedJob, peer: PeerId) -> None:
+        job.replicas.standbys[peer] = Standby()
+        job.standbys = (*job.standbys, peer)
+        self._effects.add(do.SendSpec(peer, job_id, job.term, job.replicas.durable))
 
     def refused(self, job_id: str, job: TrackedJob, peer: PeerId, why: str) -> None:
         """A peer cannot stand by: another one takes its place."""

@@ -5,10 +5,11 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from meshwit.codec import Buffer
-from meshwit.peer.protocol.replication import RECORDS_MAX, AppendRecords, LogId
+from meshwit.peer.protocol.replication import RECORDS_MAX, AppendRecords, Electorate, LogId
 from meshwit.peer.replication.records import (
     AnswerRecord,
     Body,
+    ElectorateRecord,
     EndRecord,
     LogRecord,
     PauseRecord,
@@ -74,6 +75,11 @@ def sizes_of(body: Body) -> list[int]:
         case ResultsRecord(parts=parts):
             return [size for part in parts for size in part.content.sizes]
     return []
+
+
+def last_electorate(records: Sequence[LogRecord]) -> Electorate | None:
+    """The last electorate in these records, if any."""
+    return next((each.body.electorate for each in reversed(records) if isinstance(each.body, ElectorateRecord)), None)
 
 
 def ends_paused(records: Sequence[LogRecord]) -> bool:

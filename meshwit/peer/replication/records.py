@@ -21,6 +21,7 @@ from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.peer_contributions import JobAccount
+from meshwit.peer.protocol.replication import Electorate
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.peer.protocol.tasks import BlobRef, Span
 
@@ -142,12 +143,16 @@ class PauseRecord(msgspec.Struct, frozen=True, array_like=True, tag=9):
 
 
 class EndRecord(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """The job's outcome, without its values, which follow from the history. `account` is for display."""
+    """The job's outcome, without its values, which follow from the history. `account` is for display.
+
+    `electorate` repeats the last one of a job that has connected, so that a peer starts without reading its logs.
+    """
 
     state: JobState
     ended_at: float
     failure: Failure | None = None
     account: JobAccount | None = None
+    electorate: Electorate | None = None
 
 
 class ChangesRecord(msgspec.Struct, frozen=True, array_like=True, tag=10):
@@ -156,6 +161,12 @@ class ChangesRecord(msgspec.Struct, frozen=True, array_like=True, tag=10):
     sets: list[bytes]
     outputs: list[BlobRef]
     inputs: list[BlobRef]
+
+
+class ElectorateRecord(msgspec.Struct, frozen=True, array_like=True, tag=11):
+    """A change of the job's electorate. The latest of all logs counts, whether or not it is in the view."""
+
+    electorate: Electorate
 
 
 type Body = (
@@ -169,6 +180,7 @@ type Body = (
     | PauseRecord
     | EndRecord
     | ChangesRecord
+    | ElectorateRecord
 )
 WithEvents = AnswerRecord | ResultsRecord | SleepRecord
 

@@ -7,7 +7,10 @@ All effects are performed in `_perform`.
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
+
+import msgspec
 
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.lang.control import Failure
@@ -28,6 +31,7 @@ from meshwit.peer.protocol.replication import (
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import HandoverDone, HeldBatches, JobMessage, KeptResults, ResultsDurable
 from meshwit.peer.replication import effects as do
+from meshwit.peer.replication.connection_gate import ConnectionGate
 from meshwit.peer.replication.effects import Effect
 from meshwit.peer.replication.failover_states import FailoverState
 from meshwit.peer.replication.incoming_records import Fetch, IncomingRecords
@@ -38,6 +42,7 @@ from meshwit.peer.replication.record_builder import RecordBuilder
 from meshwit.peer.replication.records import (
     ChangesRecord,
     DecisionRecord,
+    ElectorateRecord,
     EndRecord,
     JobSpec,
     PauseRecord,
@@ -63,6 +68,9 @@ OFFERED_S: Final = 15.0
 """A job with `DeliveryTerms` waits for all of those, until none has arrived for this long."""
 STORING_END_S: Final = 30.0
 """The longest wait for a slow disk before a job that has just ended is resumed."""
+RELEASE_S: Final = 8.0
+RELEASE_POLL_S: Final = 0.01
+"""The longest wait of `release`, and its pauses. Its callers try again."""
 EXPIRE_EVERY_S: Final = 60.0
 """An expired job stays in memory for up to this long."""
 SIZE_CHECK_ROUNDS: Final = 10
@@ -89,6 +97,7 @@ class ReplicationService:
         stored_jobs: the jobs on this device.
         remembered: finished jobs, including old ones.
         is_own, is_delivered, admit: set by the `DeliveryService`, for jobs with `DeliveryTerms`.
+        reach: tries to link to a member, since standbys in a large mesh need not be linked to each other.
     """
 
     def __init__(
@@ -108,6 +117,8 @@ class ReplicationService:
         self.me = me
         self.core = Leadership(me, self.may_hold)
         self.core.has_folder = self._has_folder
+        self.core.find_submitters(self._find_submitter)
+        self.reach: Callable[[PeerId], Coroutine[Any, Any, None]] | None = None
         self.is_own: Callable[[PeerId], bool] = lambda _: False
         self.is_delivered: Callable[[JobSpec], bool] = lambda _: False
         self.admit: Callable[[JobSpec, Sequence[PeerId]], Awaitable[None]] | None = None
@@ -122,6 +133,7 @@ class ReplicationService:
         self.stored_jobs = StoreService(self._disk, blobs)
         self.remembered = HistoryService(past, remembers, self.stored_jobs, self._disk, wall)
         self._recorder = LogRecorder(self._disk, self)
+        self._gate = ConnectionGate(self.core, self._recorder, self._perform)
         self._shipper = LogShipper(self._disk, self._recorder, say, self._spawn)
         self._incoming = IncomingRecords(
             self._disk,
@@ -166,7 +178,7 @@ class ReplicationService:
         await self._disk.open()
         await self.remembered.open()
         for found in await self.stored_jobs.load():
-            self.core.restore(found.id, found.versions, found.term, found.outcome, self._loop.time())
+            self.core.restore(found.id, found.versions, found.term, found.outcome, self._loop.time(), found.electorate)
         self._spawn(self.stored_jobs.pin_all())
         self._expire()
 
@@ -179,6 +191,7 @@ class ReplicationService:
     async def close(self) -> None:
         """Flush pending writes and stop. Other peers take over the running jobs."""
         self._recorder.close()
+        self._gate.close()
         self._shipper.close()
         self._timer.close()
         if self._expire_timer is not None:
@@ -221,6 +234,8 @@ class ReplicationService:
 
     def record(self, job: str, effect: RecordEffect, report: WorkerReport | None = None) -> None:
         """Record what became known of a job, with the worker's report that brought it."""
+        if isinstance(effect, RecordIntent) and self.core.leading_term(job):
+            self._perform(self.core.connect(job))
         self._recorder.record(job, effect, report)
 
     def record_changes(self, job: str, changes: ChangesRecord) -> None:
@@ -232,11 +247,44 @@ class ReplicationService:
         return self._recorder.secured(job)
 
     async def await_connectable(self, job: str) -> bool:
-        """Wait until a task of a job may make its first connection; False if the job is no longer led here."""
+        """Wait until a task of a job may make its first connection; False if the job is no longer led here.
+
+        That is when the job's voters have stored that it has connected and all results so far, and have confirmed
+        this leader since the call. On the losing side of a split, it waits for the network or for `override`.
+        """
         if job not in self.core.jobs:
             return True
-        await self._recorder.secured(job)
-        return job in self._recorder.logs
+        if self.core.leading_term(job) is None:
+            return False
+        passed = self._loop.create_future()
+        self._gate.after_round_trip(job, partial(_resolve, passed))
+        self._perform(self.core.connect(job))
+        return bool(await passed)
+
+    def set_portable(self, job: str, *, is_portable: bool) -> None:
+        """Say whether the standbys could continue a job, if it runs here."""
+        if self.core.leading_term(job):
+            self._perform(self.core.set_portable(job, is_portable=is_portable))
+
+    async def release(self, job: str) -> bool:
+        """Let the standbys of a job that runs here win a tie against this device, which may then be switched off.
+
+        False if they have not stored that within `RELEASE_S`.
+        """
+        if self.core.leading_term(job):
+            self._perform(self.core.set_portable(job, is_portable=True, is_released=True))
+        try:
+            async with asyncio.timeout(RELEASE_S):
+                while self.core.leading_term(job) and not self.core.is_released(job):
+                    await asyncio.sleep(RELEASE_POLL_S)
+        except TimeoutError:
+            return False
+        return True
+
+    def override(self, job: str) -> None:
+        """Let a job go on here that waits for devices on the other side of a split."""
+        if self.core.leading_term(job) and self.core.list_awaited(job):
+            self._perform(self.core.override(job))
 
     def backlog(self, job: str) -> asyncio.Future[None] | None:
         """If the disk is far behind the job, a future that resolves when it catches up."""
@@ -265,6 +313,8 @@ class ReplicationService:
             self._recorder.flush(job)
         else:
             self.remembered.ended(self._recorder.logs[job].spec, end)
+            if (standing := self.core.jobs[job].standing).has_connected:
+                end = msgspec.structs.replace(end, electorate=standing.electorate)
             self._recorder.add(job, [end])
         self._perform(self.core.ended(job, end.state))
         if end.state is JobState.HELD:
@@ -281,8 +331,11 @@ class ReplicationService:
         *,
         to_end: bool = False,
         plan: Callable[[], Awaitable[ResumePlan]] | None = None,
+        is_asked: bool = True,
     ) -> bool:
         """Resume or just finalize a leaderless job; False if it has a leader. A finished job needs a `plan`.
+
+        Unless a person has asked for it, a job that has connected is refused while a device may have later records.
 
         Raises StoreError, CannotLeadError, and LookupError if it is not stored here or there is nothing to do.
         """
@@ -299,7 +352,10 @@ class ReplicationService:
         tracked = self.core.jobs.get(job)
         if tracked is not None and tracked.has_ended_elsewhere:
             raise LookupError("it has ended on another device, and its last records are not here: is this disk full?")
+        if not is_asked and self.core.list_awaited(job):
+            raise LookupError("a device that is off or unreachable may have continued it")
         decided: list[DecisionRecord | ChangesRecord] = []
+        has_connected = tracked is not None and tracked.standing.has_connected
         basis: Versions | None = None
         reopens = tracked is not None and tracked.is_over
         if tracked is not None and reopens:
@@ -308,8 +364,10 @@ class ReplicationService:
             reopening = await self.stored_jobs.reopening(job, await plan())
             basis = tracked.versions | reopening.basis
             decided += (*reopening.changes, *reopening.decisions)
-        elif spec.submitter == self.me and not (to_end or spec.has_folder or spec.ticket.kind in ("map", "render")):
-            # Those may have been reopened elsewhere, which going back to this device's own log would undo.
+        elif spec.submitter == self.me and not (
+            to_end or has_connected or spec.has_folder or spec.ticket.kind in ("map", "render")
+        ):
+            # Those may have connected or been reopened elsewhere, which going back to this device's own log would undo.
             basis = await self.stored_jobs.basis_for(job, self.me)
         if to_end:  # unread: its records may be of types that this device does not have
             self._perform(self.core.resume(job, 0.0, spec.standbys, self._loop.time(), to_end=True))
@@ -321,7 +379,7 @@ class ReplicationService:
             return False
         if basis is not None:
             self._bases[job] = basis
-        self._perform(self.core.resume(job, replay.elapsed, spec.standbys, self._loop.time()))
+        self._perform(self.core.resume(job, replay.elapsed, spec.standbys, self._loop.time(), is_asked=is_asked))
         self._recorder.add(job, [PauseRecord(False, reopens), *decided])  # resuming also ends a pause
         return True
 
@@ -346,10 +404,13 @@ class ReplicationService:
             await asyncio.sleep(GATHER_S)
 
     def _lacks_offered(self, job: str) -> bool:
-        """Whether records are on their way that may have been delivered already, and so must not be overruled."""
+        """Whether records are on their way that must not be overruled: they may be delivered, or have connected."""
         spec, tracked = self.stored_jobs.specs.get(job), self.core.jobs.get(job)
-        if spec is None or spec.delivery is None or tracked is None or tracked.state is not FailoverState.GATHERING:
+        if spec is None or tracked is None or tracked.state is not FailoverState.GATHERING:
             return False
+        if spec.delivery is None:
+            offered = (tracked.offered or {}) if tracked.standing.has_connected else {}
+            return any(count > tracked.versions.get(log, 0) for log, count in offered.items())
         expected = {tracked.term.log: 1} | (tracked.offered or {})
         return any(count > tracked.versions.get(log, 0) for log, count in expected.items())
 
@@ -392,6 +453,9 @@ class ReplicationService:
     def _has_folder(self, job: str) -> bool:
         return job in self.stored_jobs.specs and self.stored_jobs.specs[job].has_folder
 
+    def _find_submitter(self, job: str) -> PeerId | None:
+        return spec.submitter if (spec := self.stored_jobs.specs.get(job)) else None
+
     async def _admit(self, spec: JobSpec, holders: Sequence[PeerId]) -> None:
         if spec.delivery is not None and self.admit is not None:
             await self.admit(spec, holders)
@@ -405,6 +469,10 @@ class ReplicationService:
         self._shipper.unlinked(peer)
         self._perform(self.core.unlinked(peer, self._loop.time()))
         self._takeovers.unlinked(peer)
+
+    def died(self, peer: PeerId, *, has_stopped: bool) -> None:
+        """See `Leadership.died`."""
+        self._perform(self.core.died(peer, self._loop.time(), has_stopped=has_stopped))
 
     def note_activity(self, peer: PeerId) -> None:
         """A peer sent something, a piece of a large file included."""
@@ -461,8 +529,14 @@ class ReplicationService:
         self._say(peer, ResultsDurable(step, upto))
 
     def intended(self, job: str, intent: RecordIntent) -> None:
-        """An intent is durable: its items may run."""
-        self._handler.intended(job, intent)
+        """An intent is durable: its items may run, once that holds on the winning side."""
+
+        def send(has_passed: bool) -> None:
+            if has_passed:
+                self._handler.intended(job, intent)
+
+        if (log := self._recorder.logs.get(job)) is not None:
+            self._gate.after_records(job, log.durable, send)
 
     # --- performing --------------------------------------------------------------------------------------------------
 
@@ -491,6 +565,16 @@ class ReplicationService:
                     self._spawn(self._learn(job))
                 case do.TermChanged(job=job, term=term, took_over=took_over):
                     self._handler.term_changed(job, term, took_over)
+                case do.RecordElectorate(job=job, electorate=electorate):
+                    self._recorder.add(job, [ElectorateRecord(electorate)])
+                    if (log := self._recorder.logs.get(job)) is not None:
+                        self._perform(self.core.recorded(job, electorate, log.writer.count))
+                case do.AwaitedChanged(job=job):
+                    self._handler.awaited_changed(job)
+                    for peer in self.core.list_awaited(job):
+                        if self.reach is not None:
+                            self._spawn(self.reach(peer))
+        self._gate.changed()
         self._timer.arm()
 
     def _take_over(self, effect: do.TakeOver) -> None:
@@ -539,6 +623,11 @@ class ReplicationService:
         for job in await self.stored_jobs.expire(self._wall(), needed):
             self._recorder.leave(job)
             self.core.forget(job)
+
+
+def _resolve(passed: asyncio.Future[bool], has_passed: bool) -> None:
+    if not passed.done():  # its waiter may have been cancelled
+        passed.set_result(has_passed)
 
 
 class WakeUpTimer:

@@ -22,6 +22,11 @@ WAKE_S: Final = 30.0
 needs some seconds to come back, and the old connections have ended by then."""
 STAGGER_S: Final = 0.4
 """Extra wait of each standby after the one before it, which has announced its takeover by then."""
+STOP_NOTICE_S: Final = 3.0
+"""Time after a link's end in which its peer must be found to have stopped, to count as no other side. Lower: a job
+waits for a person after a slow refusal. Higher: it may repeat what that peer did in the meantime."""
+AWAITED_S: Final = 1.0
+"""Time without a winning side after which a leader pauses its job. Lower: it pauses whenever a link is replaced."""
 KNOWN_MAX: Final = 8192
 """Limit for the jobs in memory. Most are known only by their leader."""
 TIMED_MIN: Final = 32

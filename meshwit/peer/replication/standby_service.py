@@ -19,7 +19,7 @@ from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.replication.effects import Effect
 from meshwit.peer.replication.incoming_records import IncomingRecords, RecordsRefusedError
 from meshwit.peer.replication.leadership import Leadership
-from meshwit.peer.replication.record_batches import ends_paused, records_of
+from meshwit.peer.replication.record_batches import ends_paused, last_electorate, records_of
 from meshwit.peer.replication.records import LogRecord
 from meshwit.peer.replication.store.history_service import HistoryService
 from meshwit.peer.replication.store.store_service import StoreService
@@ -98,6 +98,7 @@ class StandbyService:
         if tracked is not None and ends_paused(records[max(0, tracked.versions.get(log, 0) - first) :]):
             self._paused_apart(job)
         state = over.state if over is not None else None
-        self._perform(self._core.stored(job, log, first + len(records), state, self._loop.time()))
+        count, electorate = first + len(records), last_electorate(records)
+        self._perform(self._core.stored(job, log, count, state, self._loop.time(), electorate))
         if tracked is not None and tracked.term.leader != peer:  # the sender waits for it, as the leader does
             self._say(peer, LogPositions(job, counts_of(tracked.versions)))

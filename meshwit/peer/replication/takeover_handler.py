@@ -44,6 +44,9 @@ class TakeoverHandler(Protocol):
     def intended(self, job: str, intent: RecordIntent) -> None:
         """Send the items of an intent, which is durable now."""
 
+    def awaited_changed(self, job: str) -> None:
+        """Pause a job that is led here if it waits for other devices, or let it go on."""
+
     def step_down(self, job: str, term: Term, over: bool) -> None:
         """Stop leading a job: another peer leads it under `term`, or has finished it."""
 

@@ -20,6 +20,7 @@ from meshwit.peer.replication.settings import (
     RELINK_S,
     SILENCE_S,
     STAGGER_S,
+    STOP_NOTICE_S,
     WAKE_S,
 )
 from meshwit.peer.replication.tracked_job import TrackedJob
@@ -32,20 +33,36 @@ class Liveness:
         spoke_at: when a peer last sent anything, a piece of a large file included: its heartbeats may wait behind that.
         paths: the last known path to each peer; None at this site.
         woke_at: when this device last woke from sleep.
+        parted_at: when the link to a peer ended, until it is known why.
     """
 
     def __init__(self) -> None:
         self.spoke_at: dict[PeerId, float] = {}
         self.paths: dict[PeerId, NetworkPath | None] = {}
         self.woke_at = float("-inf")
+        self.parted_at: dict[PeerId, float] = {}
+        self._silent: set[PeerId] = set()
 
     def note_activity(self, peer: PeerId, now: float) -> None:
         """A peer sent something."""
         self.spoke_at[peer] = now
 
-    def unlinked(self, peer: PeerId) -> None:
+    def unlinked(self, peer: PeerId, now: float) -> None:
         """The connection to a peer has ended."""
         self.spoke_at.pop(peer, None)
+        self.parted_at = {each: at for each, at in self.parted_at.items() if now < at + STOP_NOTICE_S}
+        if peer in self._silent:
+            self._silent.remove(peer)
+        else:
+            self.parted_at[peer] = now
+
+    def note_death(self, peer: PeerId, now: float, *, is_linked: bool, has_stopped: bool) -> bool:
+        """Whether a peer stopped while in contact. One that fell silent first may have gone on with a job since."""
+        was_in_contact = now < self.parted_at.pop(peer, float("-inf")) + STOP_NOTICE_S
+        if is_linked:
+            was_in_contact = peer not in self._silent
+            self._silent.add(peer)
+        return has_stopped and was_in_contact
 
     def overslept(self, jobs: Iterable[TrackedJob], now: float, *, suspended: bool) -> None:
         """Restart leases after this process stalled. Any wait for the network after sleep continues."""
@@ -77,10 +94,12 @@ def takeover_due(job: TrackedJob, me: PeerId, linked: Set[PeerId], liveness: Liv
         due = silent + path.delay_s
     else:
         due = left_at + RELINK_S + RELINK_ROUND_TRIPS * path.round_trip_s + wait
-    return due if heard_at > liveness.woke_at else max(due, liveness.woke_at + WAKE_S + wait)
+    if heard_at <= liveness.woke_at:
+        due = max(due, liveness.woke_at + WAKE_S + wait)
+    return due if job.standing.ask_at is None else max(due, job.standing.ask_at)
 
 
 def next_term(job: TrackedJob, me: PeerId) -> Term:
     """The term under which this peer resumes a job, higher than any it has seen."""
     rank = job.standbys.index(me) + 1 if me in job.standbys else 0
-    return Term(max([job.term.epoch, *(epoch for epoch, _ in job.versions)]) + 1, rank, me)
+    return Term(max([job.term.epoch, job.standing.rival_epoch, *(epoch for epoch, _ in job.versions)]) + 1, rank, me)

@@ -7,6 +7,7 @@ from typing import Final
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.replication import LeaderNotice, LogId, Term, Versions
+from meshwit.peer.replication.electorates import Standing
 from meshwit.peer.replication.failover_states import (
     LED_HERE,
     TRANSITIONS,
@@ -28,13 +29,15 @@ class Standby:
     Attributes:
         sent: records sent, by log; None until it has said what it has.
         has: records that it has.
+        needs_mandate: see `StandbyRefusal`.
     """
 
-    __slots__ = ("has", "sent")
+    __slots__ = ("has", "needs_mandate", "sent")
 
     def __init__(self) -> None:
         self.sent: Versions | None = None
         self.has: Versions = {}
+        self.needs_mandate = False
 
 
 class Replicas:
@@ -95,6 +98,7 @@ class TrackedJob:
         offered: records that other peers had when last gathered.
         cancelled: its leader reported it cancelled, so the next leader only finalizes it.
         parted: disconnected standbys and leaders, which may resume it or report another outcome.
+        standing: its electorate, and this peer's side of a split.
     """
 
     __slots__ = (
@@ -111,6 +115,7 @@ class TrackedJob:
         "rumoured_end",
         "standbys",
         "standbys_wanted",
+        "standing",
         "state",
         "term",
         "versions",
@@ -132,6 +137,7 @@ class TrackedJob:
         self.offered: Versions | None = None
         self.cancelled = False
         self.parted = NOBODY
+        self.standing = Standing()
         self._story: tuple[JobEvent, ...] = (event,)
 
     def on(self, event: JobEvent) -> bool:
@@ -228,7 +234,10 @@ class TrackedJob:
     def notice(self, job: str, me: PeerId, *, took_over: bool = False) -> LeaderNotice:
         """The message that names the job's leader, as far as this peer knows."""
         left = not self.is_led_here and (self.term.leader == me or not (self.lease.confirmed or self.end))
-        return LeaderNotice(job, self.term, list(self.standbys), took_over, self.end, left)
+        own = self.standing.electorate
+        is_current = self.is_led_here or (own is not None and own.term == self.term)
+        electorate = own if is_current else self.standing.announced
+        return LeaderNotice(job, self.term, list(self.standbys), took_over, self.end, left, electorate)
 
     def check(self, me: PeerId, linked: Set[PeerId]) -> None:
         """Invariants of the states."""

@@ -22,10 +22,12 @@ from itertools import pairwise
 from typing import Final
 
 from meshwit.model.ids import PeerId
-from meshwit.peer.protocol.replication import LogId, Term, Versions
+from meshwit.peer.protocol.replication import Electorate, LogId, Term, Versions
+from meshwit.peer.replication.electorates import is_newer
 from meshwit.peer.replication.records import (
     AnswerRecord,
     Body,
+    ElectorateRecord,
     EndRecord,
     IntentRecord,
     PauseRecord,
@@ -94,10 +96,12 @@ class History:
 
     Attributes:
         head: the log of the highest term; None while there is no log.
+        electorate: the latest one in any log.
     """
 
     def __init__(self) -> None:
         self.head: LogId | None = None
+        self.electorate: Electorate | None = None
         self._logs: dict[LogId, _Log] = {}
         self._lineage: list[LogId] | None = None
         self._before_parting: dict[LogId, bool] = {}
@@ -114,6 +118,8 @@ class History:
             raise ValueError("a log begins with its only StartRecord")
         if isinstance(body, StartRecord):
             self._begin(log, Term(log[0], body.rank, log[1]), _valid_basis(log, body))
+        elif isinstance(body, ElectorateRecord) and is_newer(body.electorate, self.electorate):
+            self.electorate = body.electorate
         self._logs[log].append(body)
         self._before_parting.clear()
         return True
@@ -124,6 +130,8 @@ class History:
             if log not in self._logs:
                 self._begin(log, theirs.term, theirs.basis)
             self._logs[log].extend(theirs)
+        if is_newer(other.electorate, self.electorate):
+            self.electorate = other.electorate
         self._before_parting.clear()
 
     @property

@@ -349,7 +349,9 @@ class QueuedJobs(JobRequests):
         """As `JobRequests.interrupted`, without the jobs that cannot continue until their folder is back."""
         return [view for view in super().interrupted() if not self.deliveries.awaits_folder(view.id)]
 
-    async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
+    async def resume(
+        self, job: str, again: bool | None, items: Collection[int] | None = None, *, is_asked: bool = True
+    ) -> str:
         """As `JobRequests.resume`; a scheduled job starts now."""
         if missing := await self.deliveries.describe_missing_folder(job):
             raise PeerError(missing, "connect its disk, or move it back")
@@ -361,14 +363,14 @@ class QueuedJobs(JobRequests):
             if view is not None and await self._remote_resume.forward(job, view.submitter_id, again, items):
                 return job
         if ticket is not None and await self._is_better_at_home(job):
-            await self._remote_resume.forward(job, ticket.device, again, items)
+            await self._remote_resume.forward(job, ticket.device, again, items, is_asked=is_asked)
             return job
         if ticket is not None and self._is_guest(ticket):
             async with self._guest_turn:
                 await self._check_guest_limit(ticket, job)
-                return await super().resume(job, again, items)
+                return await super().resume(job, again, items, is_asked=is_asked)
         if not self.scheduled.is_waiting(job) or ticket is not None:
-            return await super().resume(job, again, items)
+            return await super().resume(job, again, items, is_asked=is_asked)
         plan = self.scheduled.timetable.plans[job]
         if plan.times.weekdays:
             raise PeerError("a repeating job starts only at its times", "to run it now, submit it without --every")
@@ -386,7 +388,7 @@ class QueuedJobs(JobRequests):
     async def _resume_for_peer(self, call: ResumeCall) -> None:
         assert self.engine.replicated is not None
         self._check_takes_work()
-        await self.engine.replicated.resume(call.job, call.again, call.items)
+        await self.engine.replicated.resume(call.job, call.again, call.items, is_asked=call.is_asked)
 
     async def _view(self, job: str) -> JobView:
         found = next((view for view in await self.jobs(job) if view.id == job), None)

@@ -14,11 +14,12 @@ RESUME_S = 120.0
 
 
 class ResumeCall(msgspec.Struct, frozen=True):
-    """The arguments of `JobsApi.resume`."""
+    """The arguments of `JobRequests.resume`."""
 
     job: str
     again: bool | None = None
     items: list[int] | None = None
+    is_asked: bool = True
 
 
 class RemoteResume:
@@ -33,14 +34,16 @@ class RemoteResume:
         self._services, self._feed, self._resume_here = engine.services, feed, resume_here
         self._services.calls.serve("resume", ResumeCall, self._serve)
 
-    async def forward(self, job: str, submitter: str, again: bool | None, items: Collection[int] | None) -> bool:
+    async def forward(
+        self, job: str, submitter: str, again: bool | None, items: Collection[int] | None, *, is_asked: bool = True
+    ) -> bool:
         """False if no device that is online stores the job. Its `submitter` is preferred. Raises PeerError."""
         try:
             holders = await self._feed.list_holders(job)
         except PeerError:
             return False
         holder = PeerId(submitter) if submitter in holders else holders[0]
-        call = ResumeCall(job, again, None if items is None else list(items))
+        call = ResumeCall(job, again, None if items is None else list(items), is_asked)
         return await self._services.calls.call(holder, "resume", call, bool, RESUME_S)
 
     async def _serve(self, peer: PeerId, call: ResumeCall) -> bool:

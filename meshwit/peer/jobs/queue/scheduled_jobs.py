@@ -156,7 +156,7 @@ class ScheduledJobs:
         if not self.is_waiting(job):
             view = await self.deliveries.sending.describe_job(job)
             if spec := self._replicated.replication.stored_jobs.specs.get(job):
-                obstacle = await self.deliveries.find_obstacle(spec, self.deliveries.sending.list_ready(job))
+                obstacle = await self.deliveries.try_release(spec, self.deliveries.sending.list_ready(job))
                 view = view.with_obstacle(obstacle)
             phase = self.deliveries.software.find_phase(job)
             return msgspec.structs.replace(

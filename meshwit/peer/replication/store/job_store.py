@@ -21,7 +21,8 @@ from meshwit.codec import Buffer
 from meshwit.lang.control import Failure
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.peer_contributions import JobAccount
-from meshwit.peer.protocol.replication import LogId, Versions
+from meshwit.peer.protocol.replication import Electorate, LogId, Versions
+from meshwit.peer.replication.record_batches import last_electorate
 from meshwit.peer.replication.records import (
     EndRecord,
     JobSpec,
@@ -57,7 +58,7 @@ class StoredJob(msgspec.Struct, frozen=True):
 
     Attributes:
         roots: folders for activities; empty except on the device where the job was submitted.
-        outcome: None until the job has ended; `ended_at`, `failure` and `account` belong to it.
+        outcome: None until the job has ended; `ended_at`, `failure`, `account` and `electorate` belong to it.
         bytes: size of the job in the file.
         versions: count of records of each log, damaged ones included; `JobStore.history` leaves these out.
     """
@@ -70,6 +71,7 @@ class StoredJob(msgspec.Struct, frozen=True):
     account: JobAccount | None = None
     bytes: int = 0
     versions: Versions = {}
+    electorate: Electorate | None = None
 
 
 class JobStorage(Protocol):
@@ -220,9 +222,10 @@ class JobStore:
             job_rows.add_size(db, job, size)
 
         self._write(work)
-        if first == 0:
+        electorate = last_electorate(records)
+        if first == 0 or (electorate is not None and electorate.has_connected):
             # Later records come again from other devices. But a job without any is not loaded after a power cut,
-            # and only its submitter knows its folders.
+            # and only its submitter knows its folders. With an older electorate, it might repeat connections.
             self._sync()
 
     def read(self, job: str, log: LogId, first: int, stop: int, bytes_max: int) -> list[LogRecord]:
@@ -398,9 +401,14 @@ def _list_jobs(db: job_database.Database) -> tuple[list[StoredJob], list[str]]:
             damaged.append(job)
             continue
         each = StoredJob(spec, row.roots, bytes=row.bytes, versions=job_rows.versions(db, job))
-        if row.end is not None:
+        if (end := row.end) is not None:
             each = msgspec.structs.replace(
-                each, outcome=row.end.state, ended_at=row.end.ended_at, failure=row.end.failure, account=row.end.account
+                each,
+                outcome=end.state,
+                ended_at=end.ended_at,
+                failure=end.failure,
+                account=end.account,
+                electorate=end.electorate,
             )
         stored.append(each)
     return stored, damaged

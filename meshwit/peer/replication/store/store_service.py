@@ -13,7 +13,7 @@ from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.leader.script.resume_plan import ResumePlan
 from meshwit.peer.protocol.peer_contributions import JobAccount
-from meshwit.peer.protocol.replication import LogId, Term, Versions
+from meshwit.peer.protocol.replication import Electorate, LogId, Term, Versions
 from meshwit.peer.replication.records import EndRecord, JobSpec, LogRecord
 from meshwit.peer.replication.store.blob_pins import BlobPins, PinnableBlobs
 from meshwit.peer.replication.store.job_store import JobStorage, StoredJob, StoreError
@@ -24,12 +24,13 @@ from meshwit.peer.replication.valid_records import History
 
 
 class FoundJob(NamedTuple):
-    """A job as the disk has it: its logs, the highest term, and its outcome if that term has one."""
+    """A job as the disk has it: its logs, the highest term, its outcome if that term has one, and its electorate."""
 
     id: str
     versions: Versions
     term: Term
     outcome: JobState | None
+    electorate: Electorate | None
 
 
 class StoreService:
@@ -56,15 +57,15 @@ class StoreService:
                 job, outcome = stored.spec.id, stored.outcome
                 if outcome is not None and [epoch for epoch, _ in stored.versions] == [1]:
                     ((_, leader),) = stored.versions
-                    found.append(self._add_loaded(stored, FoundJob(job, stored.versions, Term(1, 0, leader), outcome)))
+                    ended = FoundJob(job, stored.versions, Term(1, 0, leader), outcome, stored.electorate)
+                    found.append(self._add_loaded(stored, ended))
                     continue
                 history = await self._disk.run(store.history, job)
                 if history.head is not None:
                     # The end that a leader recorded counts only if the present leader knows of it.
                     outcome = outcome if history.ended else None
-                    found.append(
-                        self._add_loaded(stored, FoundJob(job, history.versions, history.term(history.head), outcome))
-                    )
+                    read = FoundJob(job, history.versions, history.term(history.head), outcome, history.electorate)
+                    found.append(self._add_loaded(stored, read))
         return found
 
     def _add_loaded(self, stored: StoredJob, found: FoundJob) -> FoundJob:
