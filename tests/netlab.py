@@ -226,6 +226,11 @@ class Netlab:
         ]
         self._switch_table(["chain forward {\n" + "\n".join(lines) + "\n}"])
 
+    def separate(self, one: int, other: int) -> None:
+        """Two hosts lose each other, but not the rest. `join` undoes it."""
+        lines = [f'iifname "v{source}" oifname "v{target}" drop' for source, target in ((one, other), (other, one))]
+        self._switch_table(["chain forward {\n" + "\n".join(["type filter hook forward priority 0", *lines]) + "\n}"])
+
     def drop_large(self, index: int, size: int) -> None:
         """Drop packets from and to a host that are larger than so many bytes, and tell nobody. `join` undoes it."""
         for host in self.hosts:  # else the switch sees many packets as one large one

@@ -2,6 +2,7 @@
 
 import asyncio
 
+import msgspec
 import pytest
 
 from meshwit.peer.control.api import JobView, PeerError
@@ -37,6 +38,20 @@ def no_delays(monkeypatch):
 
 def view(job: str, state: str = "interrupted", submitter: str = "den") -> JobView:
     return JobView(id=job, name="Main", file="a.wit", state=state, submitter=submitter)
+
+
+def test_a_job_that_awaits_a_device_resumes_when_that_is_back(tmp_path, no_delays):
+    jobs = Jobs(msgspec.structs.replace(view("a"), awaited=["attic"]))
+
+    async def look_twice() -> None:
+        watch = InterruptedJobs(jobs, "den", lambda: True, lambda *_: None, tmp_path)
+        await watch.look()
+        assert jobs.resumed == []
+        jobs.views = [view("a")]
+        await watch.look()
+
+    asyncio.run(look_twice())
+    assert jobs.resumed == ["a"]
 
 
 def test_auto_resumes_once_unless_decision_is_needed(tmp_path, no_delays):

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
-from meshwit.peer.protocol.replication import LogId, StandbyRefusal, Term
+from meshwit.peer.protocol.replication import Electorate, LogId, StandbyRefusal, Term
 from meshwit.peer.replication import effects as do
 from meshwit.peer.replication.leadership import Leadership
 
@@ -221,4 +221,11 @@ class World:
         log[sent.log] = max(log.get(sent.log, 0), sent.stop)
         length, over = self.ends.get((sent.job, sent.log), (0, None))
         state = over if sent.first < length <= sent.stop else None
-        return [*effects, *node.core.stored(sent.job, sent.log, log[sent.log], state, self.now)]
+        return [
+            *effects,
+            *node.core.stored(sent.job, sent.log, log[sent.log], state, self.now, self._find_electorate(sent)),
+        ]
+
+    def _find_electorate(self, sent: do.SendRecords) -> Electorate | None:
+        """These logs hold none, so that their lengths are those that a test writes."""
+        return None
