@@ -40,7 +40,6 @@ from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.transport.frames import Channel
 from meshwit.peer.transport.link import Link
 from simulations.hosts import End, Host
-from simulations.jobs.claims import Claims
 from simulations.jobs.clock import Clock
 from simulations.jobs.contact import SimulatedContact, SimulatedMesh
 from simulations.jobs.device import Device
@@ -120,7 +119,7 @@ class JobsPeer:
         self._received = 0
         self._rng = rng = simulation.rng(f"{device.name}/{device.starts}")
         self.loop = DeviceLoop(clock, thread_of(device, clock, rng))  # type: ignore[abstract]  # no sockets
-        self._pool = SimulatedPool(device, simulation, mesh.watch)
+        self._pool = SimulatedPool(device, simulation, mesh.watch, self.loop)
         self.processes = self._pool.processes
         with self.loop.running():
             self.contact = SimulatedContact(
@@ -136,8 +135,6 @@ class JobsPeer:
                 watched_types(device, mesh.watch, rng),
             )
             self._peers = AvailablePeers(self.services, self.contact.members.roster, lambda: list(self.links))
-        self._claims = Claims(self.services, self.loop)
-        self._pool.connect_through(self._claims)
         self.loop.start(self.services.open())
         device.host.process = self
         self.contact.links.on_message(Channel.JOB, self._from_link)
@@ -217,6 +214,7 @@ class JobsPeer:
             "batches of the worker service": worker_service._left,
             "tasks of the worker service": worker_service._tasks,
             "batches in the pool": self._pool._batches,
+            "claims": self._pool.claims,
             "messages to itself": self.services.mailbox,
             "dials": links._dials,
             "handshakes": links._dialer._pending,
@@ -284,7 +282,6 @@ class JobsPeer:
     def _unlinked(self, peer: PeerId) -> None:
         if self.links.pop(peer, None) is not None:
             self.services.unlinked(peer)
-            self._claims.unlinked(peer)
 
     def path_measured(self, peer: PeerId) -> None:
         """The path to a linked peer has changed."""

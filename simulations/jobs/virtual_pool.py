@@ -49,9 +49,9 @@ class Slot:
 
 Begun = Callable[[VirtualBatch, int], None]
 """Called with a batch and the number of an item that starts."""
-Hold = Callable[[VirtualBatch, int, Callable[[], bool], Callable[[], None]], bool]
-"""Called with an item that has started, a test whether it still runs, and a function that lets it go on. True if the
-item waits for that."""
+Hold = Callable[[VirtualBatch, int, Callable[[], bool], Callable[[bool], None]], bool]
+"""Called with an item that has started, a test whether it still runs, and a function that lets it go on, or with
+False end at once. True if the item waits for that."""
 Results = Callable[[VirtualBatch, list[tuple[int, Any, float]], bool], None]
 """Called with a batch; items with their values and seconds; and True if the batch has ended."""
 
@@ -62,10 +62,8 @@ class VirtualPool:
     Args:
         started: called with the number of a batch that starts.
         begun: called with each item that starts.
+        hold: may make it wait.
         results: called with results.
-
-    Attributes:
-        hold: may make an item wait.
     """
 
     def __init__(
@@ -75,6 +73,7 @@ class VirtualPool:
         speed: float,
         started: Callable[[int], None],
         begun: Begun,
+        hold: Hold,
         results: Results,
     ) -> None:
         self.size = slots
@@ -84,9 +83,9 @@ class VirtualPool:
         self._queue: deque[VirtualBatch] = deque()
         self._started = started
         self._begun = begun
+        self._hold = hold
         self._results = results
         self._frozen = self._over = False
-        self.hold: Hold = lambda *_: False
 
     def wants_more(self) -> int:
         """Number of further batches that could run or be prefetched now."""
@@ -197,11 +196,11 @@ class VirtualPool:
         place = batch.place
         self._begun(batch, batch.numbers[place])
 
-        def go_on() -> None:
-            slot.is_held, slot.work_left = False, batch.works[place]
+        def go_on(may_work: bool) -> None:
+            slot.is_held, slot.work_left = False, batch.works[place] if may_work else 0.0
             self._plan(slot)
 
-        slot.is_held = self.hold(
+        slot.is_held = self._hold(
             batch, batch.numbers[place], lambda: slot.batch is batch and batch.place == place, go_on
         )
         if not slot.is_held:

@@ -5,6 +5,8 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
+from meshwit.attempts.causes import Discard
+from meshwit.attempts.claims import ConnectionClaim
 from meshwit.codec import Buffer
 from meshwit.events import Lane
 from meshwit.lang.runtime.task_unpacking import load_task
@@ -17,7 +19,6 @@ from meshwit.peer.worker import effects as do
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.worker_service import WorkerService
 from simulations.engine import Simulation
-from simulations.jobs.claims import Claims
 from simulations.jobs.device import Device
 from simulations.jobs.lab import (
     CODEC,
@@ -40,12 +41,20 @@ class SimulatedPool:
     Attributes:
         processes: the worker processes.
         opened: message of the leader for each prepared step.
+        claims: those that wait for an answer.
     """
 
-    def __init__(self, device: Device, simulation: Simulation, watch: JobObserver) -> None:
+    def __init__(
+        self, device: Device, simulation: Simulation, watch: JobObserver, loop: asyncio.AbstractEventLoop
+    ) -> None:
         self.size = device.slots
-        self.processes = VirtualPool(simulation, device.slots, device.speed, self._started, self._begun, self._results)
+        self.processes = VirtualPool(
+            simulation, device.slots, device.speed, self._started, self._begun, self._hold, self._results
+        )
         self.opened: dict[int, OpenStep] = {}
+        self.claims: set[asyncio.Task[None]] = set()
+        self._refusals: dict[tuple[int, int], Discard] = {}
+        self._loop = loop
         self._me = device.id
         self._is_compatible = is_compatible(device.version)
         self._watch = watch
@@ -93,10 +102,12 @@ class SimulatedPool:
 
         def run(number: int) -> Any:
             LAB.run = self._runs.pop((batch.batch_id, number), 0)
+            if (refusal := self._refusals.pop((batch.batch_id, number), None)) is not None:
+                return TaskFailure("raised", "DiscardError", "its claim was refused", discard=refusal)
             try:
                 return task(values[number]) if self._is_compatible else changed_result(task(values[number]))
             except Exception as reason:
-                return TaskFailure("raised", "ValueError", str(reason))
+                return TaskFailure("raised", "ValueError", str(reason), has_connected=self._watch.connects(opened.job))
 
         works = [self._watch.work_of(opened.job, opened.path, number) for number in batch.numbers]
         self.processes.submit(VirtualBatch(batch.step_id, batch.batch_id, batch.numbers, works, run))
@@ -138,19 +149,27 @@ class SimulatedPool:
     def _begun(self, batch: VirtualBatch, number: int) -> None:
         self._runs[batch.number, number] = self._watch.task_started(self._me, self.opened[batch.step], number)
 
-    def connect_through(self, claims: Claims) -> None:
-        """Let the tasks of jobs that connect wait for a claim."""
+    def _hold(
+        self, batch: VirtualBatch, number: int, is_running: Callable[[], bool], go_on: Callable[[bool], None]
+    ) -> bool:
+        """Let a task of a job that connects wait for its claim."""
+        opened, ask = self.opened[batch.step], self._batches[batch.number][0].on_claim
+        if ask is None or not self._watch.connects(opened.job):
+            return False
 
-        def hold(batch: VirtualBatch, number: int, is_running: Callable[[], bool], go_on: Callable[[], None]) -> bool:
-            def connect() -> None:
+        async def claim() -> None:
+            refusal = await ask(number, ConnectionClaim())
+            if not is_running():
+                return
+            if refusal is None:
                 self._watch.task_connected(opened, number)
-                go_on()
+            else:
+                self._refusals[batch.number, number] = refusal
+            go_on(refusal is None)
 
-            if connects := self._watch.connects((opened := self.opened[batch.step]).job):
-                claims.ask(opened, number, is_running, connect)
-            return connects
-
-        self.processes.hold = hold
+        self.claims.add(task := self._loop.create_task(claim()))
+        task.add_done_callback(self.claims.discard)
+        return True
 
     def _results(self, batch: VirtualBatch, found: list[tuple[int, Any, float]], over: bool) -> None:
         submitted = self._batches.pop(batch.number, None) if over else self._batches.get(batch.number)
