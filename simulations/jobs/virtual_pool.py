@@ -62,8 +62,8 @@ class VirtualPool:
     Args:
         started: called with the number of a batch that starts.
         begun: called with each item that starts.
-        hold: may make it wait.
         results: called with results.
+        hold: may make an item wait as it starts.
     """
 
     def __init__(
@@ -73,8 +73,8 @@ class VirtualPool:
         speed: float,
         started: Callable[[int], None],
         begun: Begun,
-        hold: Hold,
         results: Results,
+        hold: Hold = lambda *_: False,
     ) -> None:
         self.size = slots
         self.speed = speed

@@ -16,6 +16,7 @@ from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import OpenStep
 from meshwit.peer.worker import effects as do
+from meshwit.peer.worker.connection_claims import ConnectionClaims
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.worker_service import WorkerService
 from simulations.engine import Simulation
@@ -49,7 +50,7 @@ class SimulatedPool:
     ) -> None:
         self.size = device.slots
         self.processes = VirtualPool(
-            simulation, device.slots, device.speed, self._started, self._begun, self._hold, self._results
+            simulation, device.slots, device.speed, self._started, self._begun, self._results, self._hold
         )
         self.opened: dict[int, OpenStep] = {}
         self.claims: set[asyncio.Task[None]] = set()
@@ -224,6 +225,7 @@ class WatchedWorkerService(WorkerService):
     def __init__(self, me: PeerId, pool: SimulatedPool, *arguments: Any, watch: JobObserver, **named: Any) -> None:
         super().__init__(me, pool, *arguments, **named)
         self.host = WatchedHost(me, pool.size, watch)
+        self.claims = ConnectionClaims(self.host, self._send)
         self._opened = pool.opened
 
     def _prepare(self, effect: do.PreparePoolStep) -> None:

@@ -58,7 +58,8 @@ def posting():
         server.allow(6)
         submitted = shell(f"each --detach 'curl -sf -X POST {url}/{{}} && echo > {{}}.sent' ::: $(seq {ITEMS})")
         assert "may be switched off" in submitted.stderr
-        mesh.wait(job := submitted.stdout.strip(), lambda view: view["done"] == 6)
+        view = mesh.wait(job := submitted.stdout.strip(), lambda view: view["done"] >= 6)
+        assert not view["failed"], shell(f"meshwit items {job}; meshwit logs {job}; meshwit explain {job}", None).stdout
         try:
             yield lab, mesh, shell, server, job
         finally:
