@@ -210,7 +210,11 @@ def stamped(rng: random.Random, n: int) -> Part:
 
 def once(rng: random.Random, n: int) -> Part:
     """Tasks that must not run twice."""
-    count = rng.randrange(4, 16)
+    return once_step(rng.randrange(4, 16), n)
+
+
+def once_step(count: int, n: int) -> Part:
+    """A Grid step of that many such tasks."""
     text = (
         f"IntCollection:os{n} = Grid.ForEach(x in Int.Range(0, {count}), "
         f'ProcessingOptions("Adaptive", OnError: "Skip")) => Lab.Send(x);'
@@ -236,6 +240,11 @@ def random_script(rng: random.Random) -> Script:
 def once_script(rng: random.Random) -> Script:
     """A job of tasks that must not run twice."""
     return Script([once(rng, 1), once(rng, 2)])
+
+
+def once_grid(count: int) -> Script:
+    """A job of one Grid step whose tasks must not run twice."""
+    return Script([once_step(count, 1)])
 
 
 def connecting_grid(count: int, wait_s: int = 0) -> Script:
