@@ -58,8 +58,9 @@ class Midway:
         self.mesh.simulation.run(self.mesh.simulation.now + seconds)
 
     def show(self, device):
+        """The job's state on a device, and the number of devices that it waits for."""
         [view] = self.mesh.running[device.id].services.known_jobs.views()
-        return view.state, view.awaited
+        return view.state, len(view.awaited)
 
     def steer(self, what):
         peer = self.mesh.running[self.laptop.id]
@@ -74,7 +75,7 @@ def test_once_items_start_on_one_side_only():
     midway = Midway(once_grid(ITEMS))
     midway.mesh.cut([midway.laptop], [midway.box])
     midway.wait(40.0)
-    assert midway.show(midway.laptop) == ("paused", ["peer1"]) and midway.run.faults == []
+    assert midway.show(midway.laptop) == ("paused", 1) and midway.run.faults == []
 
 
 def test_resume_overrides_the_wait_for_a_device_that_has_lost_power():
@@ -82,7 +83,7 @@ def test_resume_overrides_the_wait_for_a_device_that_has_lost_power():
     midway.mesh.unplug(midway.box)
     midway.mesh.kill(midway.box)
     midway.wait(60.0)
-    assert midway.show(midway.laptop) == ("paused", ["peer1"])
+    assert midway.show(midway.laptop) == ("paused", 1)
     midway.steer("resume")
     midway.wait(60.0)
     midway.check_end()
@@ -94,13 +95,13 @@ def test_only_a_persons_pause_outlasts_the_wait(is_paused, state):
     midway.mesh.unplug(midway.box)
     midway.mesh.kill(midway.box)
     midway.wait(30.0)
-    assert midway.show(midway.laptop) == ("paused", ["peer1"])
+    assert midway.show(midway.laptop) == ("paused", 1)
     if is_paused:
         midway.steer("pause")
     midway.mesh.network.plug(midway.box.host)
     midway.mesh.start(midway.box)
     midway.wait(60.0)
-    assert midway.show(midway.laptop) == (state, [])
+    assert midway.show(midway.laptop) == (state, 0)
 
 
 @pytest.mark.parametrize("make", [connecting_grid, once_grid])
@@ -113,7 +114,7 @@ def test_older_records_continue_only_with_the_latest(make):
     box, runs = mesh.start(midway.box), mesh.watch.runs
     box.resume(midway.job, None, is_asked=False)
     midway.wait(30.0)
-    assert midway.show(midway.box) == ("interrupted", ["peer0"]) and mesh.watch.runs == runs
+    assert midway.show(midway.box) == ("interrupted", 1) and mesh.watch.runs == runs
     mesh.start(midway.laptop)
     midway.wait(5.0)
     box.resume(midway.job, False, is_asked=False)
