@@ -24,7 +24,7 @@ def wins(voters: Sequence[PeerId], side: Set[PeerId], abstaining: Set[PeerId]) -
 def carries(electorate: Electorate, side: Set[PeerId], abstaining: Set[PeerId]) -> bool:
     """Whether a side may act for an electorate. If all of its voters abstain, the other standbys decide."""
     groups = [electorate.voters, electorate.former]
-    if abstaining.issuperset((*electorate.voters, *electorate.former)):
+    if abstaining >= {*electorate.voters, *electorate.former}:
         groups = [electorate.others]
     return all(wins(group, side, abstaining) for group in groups)
 
