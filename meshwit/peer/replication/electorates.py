@@ -39,7 +39,7 @@ def is_newer(one: Electorate | None, other: Electorate | None) -> bool:
     return one is not None and (other is None or (one.term, one.number) > (other.term, other.number))
 
 
-class Standing:
+class SideStanding:
     """What this peer knows about the sides of one job.
 
     Attributes:

@@ -31,7 +31,6 @@ from meshwit.peer.protocol.replication import (
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import HandoverDone, HeldBatches, JobMessage, KeptResults, ResultsDurable
 from meshwit.peer.replication import effects as do
-from meshwit.peer.replication.connection_gate import ConnectionGate
 from meshwit.peer.replication.effects import Effect
 from meshwit.peer.replication.failover_states import FailoverState
 from meshwit.peer.replication.incoming_records import Fetch, IncomingRecords
@@ -60,6 +59,7 @@ from meshwit.peer.replication.store.store_service import StoreService
 from meshwit.peer.replication.store.store_thread import StoreThread
 from meshwit.peer.replication.takeover_handler import TakeoverHandler
 from meshwit.peer.replication.takeover_service import TakeoverService
+from meshwit.peer.replication.voter_gate import VoterGate
 from meshwit.peer.timers.sleep_detection import SleepDetector
 
 GATHER_S: Final = 0.6
@@ -133,7 +133,7 @@ class ReplicationService:
         self.stored_jobs = StoreService(self._disk, blobs)
         self.remembered = HistoryService(past, remembers, self.stored_jobs, self._disk, wall)
         self._recorder = LogRecorder(self._disk, self)
-        self._gate = ConnectionGate(self.core, self._recorder, self._perform)
+        self._gate = VoterGate(self.core, self._recorder, self._perform)
         self._shipper = LogShipper(self._disk, self._recorder, say, self._spawn)
         self._incoming = IncomingRecords(
             self._disk,

@@ -7,7 +7,7 @@ from typing import Final
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.replication import LeaderNotice, LogId, Term, Versions
-from meshwit.peer.replication.electorates import Standing
+from meshwit.peer.replication.electorates import SideStanding
 from meshwit.peer.replication.failover_states import (
     LED_HERE,
     TRANSITIONS,
@@ -137,7 +137,7 @@ class TrackedJob:
         self.offered: Versions | None = None
         self.cancelled = False
         self.parted = NOBODY
-        self.standing = Standing()
+        self.standing = SideStanding()
         self._story: tuple[JobEvent, ...] = (event,)
 
     def on(self, event: JobEvent) -> bool:

@@ -30,7 +30,7 @@ class _Waiting:
     is_asking: bool = False
 
 
-class ConnectionGate:
+class VoterGate:
     """Calls back once the voters of a job that is led here have its records. Create it on the running loop."""
 
     def __init__(self, core: Leadership, recorder: LogRecorder, perform: Callable[[Sequence[Effect]], None]) -> None:
