@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Sequence, Sized
+from functools import partial
 from typing import Final, Protocol
 
 import msgspec
@@ -27,6 +28,8 @@ from meshwit.peer.protocol.replication import (
     LeaderNotice,
     LeaderQuery,
     LogPositions,
+    SideQuery,
+    SideReport,
     StandbyRefusal,
     StandbyRequest,
 )
@@ -60,6 +63,8 @@ REPEATED: Final = (
     AppendRecords,
     LeaderHeartbeat,
     LeaderQuery,
+    SideQuery,
+    SideReport,
     TaskResults,
     ResultsDurable,
     HeldBatches,
@@ -114,7 +119,7 @@ class JobsPeer:
         self._received = 0
         self._rng = rng = simulation.rng(f"{device.name}/{device.starts}")
         self.loop = DeviceLoop(clock, thread_of(device, clock, rng))  # type: ignore[abstract]  # no sockets
-        self._pool = SimulatedPool(device, simulation, mesh.watch)
+        self._pool = SimulatedPool(device, simulation, mesh.watch, self.loop)
         self.processes = self._pool.processes
         with self.loop.running():
             self.contact = SimulatedContact(
@@ -201,6 +206,7 @@ class JobsPeer:
             "written logs": replication._recorder.logs,
             "shipments to standbys": replication._shipper._shipments,
             "incoming records": replication._incoming._last,
+            "waiting connections": replication._gate,
             "takeovers": replication._takeovers,
             "tasks of the replication service": replication._tasks,
             "tasks of replicated jobs": self.replicated._tasks,
@@ -208,6 +214,7 @@ class JobsPeer:
             "batches of the worker service": worker_service._left,
             "tasks of the worker service": worker_service._tasks,
             "batches in the pool": self._pool._batches,
+            "claims": self._pool.claims,
             "messages to itself": self.services.mailbox,
             "dials": links._dials,
             "handshakes": links._dialer._pending,
@@ -226,12 +233,23 @@ class JobsPeer:
         self.services.router.heartbeats.start()
         self.replicated.begin(spec, compile_lab_script(spec.text), [], [])
 
-    def resume(self, job: str, again: bool | None) -> None:
-        """Lead a job on that no peer leads, if that is possible."""
+    def set_portable(self, job: str, *, is_portable: bool) -> None:
+        """Say whether the standbys of a job could continue it."""
+        self.loop.call_soon(partial(self.replication.set_portable, job, is_portable=is_portable))
+
+    def release(self, job: str) -> None:
+        """Prepare to say that this device may be switched off."""
+        self.loop.create_task(self.replication.release(job))
+
+    def resume(self, job: str, again: bool | None, *, is_asked: bool = True) -> None:
+        """Lead a job on that no peer leads, or that is paused here, if that is possible."""
 
         async def resume() -> None:
             with contextlib.suppress(PeerError):
-                await self.replicated.resume(job, again)
+                if any(each.id == job for each in self.leader_service.jobs):
+                    self.services.known_jobs.steer(job, "resume", self.me)
+                else:
+                    await self.replicated.resume(job, again, is_asked=is_asked)
 
         self.loop.create_task(resume())
 
@@ -270,7 +288,8 @@ class JobsPeer:
         self._peers.path_measured(peer)
 
     def member_event(self, event: MemberEvent) -> None:
-        """Do nothing: events are not shown."""
+        """Gossip has news of a member."""
+        self._peers.member_event(event)
 
     def other_mesh_seen(self, sighting: Sighting) -> None:
         """Do nothing: there is only one mesh."""

@@ -36,7 +36,7 @@ class VirtualBatch:
 class Slot:
     """One worker process."""
 
-    __slots__ = ("batch", "begun_at", "first_begun_at", "version", "work_left")
+    __slots__ = ("batch", "begun_at", "first_begun_at", "is_held", "version", "work_left")
 
     def __init__(self) -> None:
         self.batch: VirtualBatch | None = None
@@ -44,10 +44,14 @@ class Slot:
         self.work_left = 0.0
         self.begun_at = 0.0
         self.first_begun_at = 0.0
+        self.is_held = False
 
 
 Begun = Callable[[VirtualBatch, int], None]
 """Called with a batch and the number of an item that starts."""
+Hold = Callable[[VirtualBatch, int, Callable[[], bool], Callable[[bool], None]], bool]
+"""Called with an item that has started, a test whether it still runs, and a function that lets it go on, or with
+False end at once. True if the item waits for that."""
 Results = Callable[[VirtualBatch, list[tuple[int, Any, float]], bool], None]
 """Called with a batch; items with their values and seconds; and True if the batch has ended."""
 
@@ -59,6 +63,7 @@ class VirtualPool:
         started: called with the number of a batch that starts.
         begun: called with each item that starts.
         results: called with results.
+        hold: may make an item wait as it starts.
     """
 
     def __init__(
@@ -69,6 +74,7 @@ class VirtualPool:
         started: Callable[[int], None],
         begun: Begun,
         results: Results,
+        hold: Hold = lambda *_: False,
     ) -> None:
         self.size = slots
         self.speed = speed
@@ -77,6 +83,7 @@ class VirtualPool:
         self._queue: deque[VirtualBatch] = deque()
         self._started = started
         self._begun = begun
+        self._hold = hold
         self._results = results
         self._frozen = self._over = False
 
@@ -186,8 +193,20 @@ class VirtualPool:
             return
         slot.work_left = batch.works[batch.place]
         slot.first_begun_at = self._simulation.now
-        self._begun(batch, batch.numbers[batch.place])
-        self._plan(slot)
+        place = batch.place
+        self._begun(batch, batch.numbers[place])
+
+        def go_on(may_work: bool) -> None:
+            slot.is_held, slot.work_left = False, batch.works[place] if may_work else 0.0
+            self._plan(slot)
+
+        slot.is_held = self._hold(
+            batch, batch.numbers[place], lambda: slot.batch is batch and batch.place == place, go_on
+        )
+        if not slot.is_held:
+            self._plan(slot)
+        elif batch.done:  # the leader must have the earlier results before it lets another item connect
+            self._report(batch, False)
 
     def _plan(self, slot: Slot) -> None:
         slot.begun_at = self._simulation.now
@@ -224,5 +243,5 @@ class VirtualPool:
 
     def _go_on(self) -> None:
         for slot in self._slots:
-            if slot.batch is not None and not self._frozen:
+            if slot.batch is not None and not (self._frozen or slot.is_held):
                 self._plan(slot)

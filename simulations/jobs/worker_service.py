@@ -5,6 +5,8 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
+from meshwit.attempts.causes import Discard
+from meshwit.attempts.claims import ConnectionClaim
 from meshwit.codec import Buffer
 from meshwit.events import Lane
 from meshwit.lang.runtime.task_unpacking import load_task
@@ -14,6 +16,7 @@ from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import OpenStep
 from meshwit.peer.worker import effects as do
+from meshwit.peer.worker.connection_claims import ConnectionClaims
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.worker_service import WorkerService
 from simulations.engine import Simulation
@@ -39,12 +42,20 @@ class SimulatedPool:
     Attributes:
         processes: the worker processes.
         opened: message of the leader for each prepared step.
+        claims: those that wait for an answer.
     """
 
-    def __init__(self, device: Device, simulation: Simulation, watch: JobObserver) -> None:
+    def __init__(
+        self, device: Device, simulation: Simulation, watch: JobObserver, loop: asyncio.AbstractEventLoop
+    ) -> None:
         self.size = device.slots
-        self.processes = VirtualPool(simulation, device.slots, device.speed, self._started, self._begun, self._results)
+        self.processes = VirtualPool(
+            simulation, device.slots, device.speed, self._started, self._begun, self._results, self._hold
+        )
         self.opened: dict[int, OpenStep] = {}
+        self.claims: set[asyncio.Task[None]] = set()
+        self._refusals: dict[tuple[int, int], Discard] = {}
+        self._loop = loop
         self._me = device.id
         self._is_compatible = is_compatible(device.version)
         self._watch = watch
@@ -92,10 +103,12 @@ class SimulatedPool:
 
         def run(number: int) -> Any:
             LAB.run = self._runs.pop((batch.batch_id, number), 0)
+            if (refusal := self._refusals.pop((batch.batch_id, number), None)) is not None:
+                return TaskFailure("raised", "DiscardError", "its claim was refused", discard=refusal)
             try:
                 return task(values[number]) if self._is_compatible else changed_result(task(values[number]))
             except Exception as reason:
-                return TaskFailure("raised", "ValueError", str(reason))
+                return TaskFailure("raised", "ValueError", str(reason), has_connected=self._watch.connects(opened.job))
 
         works = [self._watch.work_of(opened.job, opened.path, number) for number in batch.numbers]
         self.processes.submit(VirtualBatch(batch.step_id, batch.batch_id, batch.numbers, works, run))
@@ -136,6 +149,28 @@ class SimulatedPool:
 
     def _begun(self, batch: VirtualBatch, number: int) -> None:
         self._runs[batch.number, number] = self._watch.task_started(self._me, self.opened[batch.step], number)
+
+    def _hold(
+        self, batch: VirtualBatch, number: int, is_running: Callable[[], bool], go_on: Callable[[bool], None]
+    ) -> bool:
+        """Let a task of a job that connects wait for its claim."""
+        opened, ask = self.opened[batch.step], self._batches[batch.number][0].on_claim
+        if ask is None or not self._watch.connects(opened.job):
+            return False
+
+        async def claim() -> None:
+            refusal = await ask(number, ConnectionClaim())
+            if not is_running():
+                return
+            if refusal is None:
+                self._watch.task_connected(opened, number)
+            else:
+                self._refusals[batch.number, number] = refusal
+            go_on(refusal is None)
+
+        self.claims.add(task := self._loop.create_task(claim()))
+        task.add_done_callback(self.claims.discard)
+        return True
 
     def _results(self, batch: VirtualBatch, found: list[tuple[int, Any, float]], over: bool) -> None:
         submitted = self._batches.pop(batch.number, None) if over else self._batches.get(batch.number)
@@ -190,6 +225,7 @@ class WatchedWorkerService(WorkerService):
     def __init__(self, me: PeerId, pool: SimulatedPool, *arguments: Any, watch: JobObserver, **named: Any) -> None:
         super().__init__(me, pool, *arguments, **named)
         self.host = WatchedHost(me, pool.size, watch)
+        self.claims = ConnectionClaims(self.host, self._send)
         self._opened = pool.opened
 
     def _prepare(self, effect: do.PreparePoolStep) -> None:
