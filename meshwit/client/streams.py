@@ -18,6 +18,7 @@ from weakref import WeakSet
 
 from meshwit.client.executor import task_output
 from meshwit.client.executor.task_limit import TaskLimit
+from meshwit.client.interruptions import leave_block
 from meshwit.client.task_errors import StreamEndedError, task_error
 from meshwit.events import PeersLeftOut, Printed, StreamEvent
 from meshwit.outcome import TaskFault
@@ -128,11 +129,8 @@ class Stream(abc.ABC):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        if error is None:
-            self.close()
-        else:
-            self.cancel()
-        self.wait()
+        self.close()
+        leave_block(error, finish=self.wait, cancel=self.cancel)
 
     def submit(self, item: Any) -> Future[Any]:
         """Run the call with an item; it fails if the stream has ended by itself. Raises RuntimeError once closed."""

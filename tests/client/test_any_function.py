@@ -126,7 +126,7 @@ with meshwit.Executor() as executor:
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("by_peer", [False, True])
-def test_tasks_end_when_an_exception_leaves_the_block(program: Path, by_peer: bool) -> None:
+def test_tasks_end_when_ctrl_c_leaves_the_block(program: Path, by_peer: bool) -> None:
     with ServedEngine(Path(os.environ["MESHWIT_HOME"]), installed()) if by_peer else nullcontext():
         done = run_program(program, LEFT)
     assert "KeyboardInterrupt" in done.stderr and done.returncode != 0

@@ -14,6 +14,7 @@ import atexit
 import copy
 import math
 import os
+import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
 from concurrent.futures import Future, ProcessPoolExecutor
@@ -32,6 +33,7 @@ from meshwit.client.executor.call_streams import Call, CallSeries, CallStreams
 from meshwit.client.executor.dependent_calls import DependentCalls, has_futures
 from meshwit.client.executor.map_read_ahead import AHEAD_MAX, MapRun
 from meshwit.client.executor.progress_line import ProgressLine
+from meshwit.client.interruptions import leave_block
 from meshwit.client.jobs.option_keywords import BORROWING, read_job_options
 from meshwit.lazy import lazy_module
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs
@@ -158,11 +160,9 @@ class Executor(ProcessPoolExecutor):
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> bool | None:
-        """Wait for all calls, or cancel them on an exception such as Ctrl-C."""
-        if error is not None:
-            self.cancel()
-        return super().__exit__(kind, error, trace)
+    ) -> None:
+        """Wait for all calls, also after an exception. Only Ctrl-C cancels them."""
+        leave_block(error, finish=self.shutdown, cancel=self.cancel)
 
     def options(
         self,
@@ -382,7 +382,9 @@ if hasattr(os, "register_at_fork"):  # the calls belong to the parent
 
 def _finish_all() -> None:
     for executor in list(_open_executors):
-        executor.shutdown()
+        finish = partial(executor.shutdown, cancel_futures=executor.on_demand)
+        error = None if hasattr(sys, "ps1") else getattr(sys, "last_exc", None)  # at a prompt, it may be long past
+        leave_block(error, finish=finish, cancel=executor.cancel)
 
 
 @overload
@@ -457,10 +459,17 @@ def map(
 
 
 def _yield_results(executor: Executor, results: Iterator[Any]) -> Iterator[Any]:
+    """However the map ends, its running calls finish, since they may be rewriting files. Only Ctrl-C stops them."""
+    finish = partial(executor.shutdown, cancel_futures=True)
+    _finish_at_exit(executor)
     try:
         yield from results
-    except KeyboardInterrupt:  # a notebook keeps running
-        executor.cancel()
+    except GeneratorExit, TimeoutError:  # the caller wants to go on, so only its exit waits
+        raise
+    except BaseException as error:
+        leave_block(error, finish=finish, cancel=executor.cancel)
         raise
     finally:
-        executor.shutdown(wait=False, cancel_futures=True)
+        finish(wait=False)
+        if executor in _open_executors and not sys.is_finalizing():  # it stays there until its calls have ended
+            threading.Thread(target=finish, name="meshwit-map-end", daemon=True).start()
