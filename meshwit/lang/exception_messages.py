@@ -10,12 +10,17 @@ SELF_EXPLAINING: Final = {
     "FileNotFoundError",
     "FileExistsError",
     "meshwit.lang.control.Failed",
+    "meshwit.lang.exception_messages.NumberOverflowError",
     "meshwit.attempts.causes.DiscardError",
     # These are in stored job records.
     "meshwit.peer.exec.foreign_files.ForeignFileError",
     "meshwit.pycall.worker.file_guard.ForeignFileError",
 }
 """Exceptions with self-explanatory messages; others are prefixed with their class name."""
+
+
+class NumberOverflowError(ValueError):
+    """A result does not fit its type."""
 
 
 def type_name(error: BaseException) -> str:

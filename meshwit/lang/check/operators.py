@@ -10,6 +10,7 @@ from typing import Any
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.check.findings import Findings
 from meshwit.lang.check.overload_resolution import POISON, WRONG, Checked, Fitter, no_value_message
+from meshwit.lang.exception_messages import NumberOverflowError
 from meshwit.lang.offer import Offer, Operator
 from meshwit.lang.syntax import tree
 from meshwit.lang.types import OBJECT, article
@@ -132,7 +133,7 @@ class OperatorChecker:
             found.apply(*values)  # type: ignore[misc]
         except (ValueError, TypeError, ArithmeticError) as reason:
             help = ""
-            if self.offer.widens(made.type, "Long") and "overflow" in str(reason):
+            if self.offer.widens(made.type, "Long") and isinstance(reason, NumberOverflowError):
                 help = "give one of the numbers a wider type: `Long(24) * 60`"
             self.findings.warn(
                 "WIT904", f"this will fail at run time: {str(reason).partition(';')[0]}", made.span, help=help

@@ -15,5 +15,9 @@ class TrustError(Exception):
         self.hint = hint
 
 
+class ExposedFileError(TrustError):
+    """Other users of this device can read a private file."""
+
+
 class ProfileHeldError(TrustError):
     """A peer holds the profile; it may be starting or stopping."""

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.files.atomic_write import write_private
-from meshwit.peer.trust.errors import TrustError
+from meshwit.peer.trust.errors import ExposedFileError, TrustError
 from meshwit.system import SYSTEM
 from meshwit.system.disks.file_sync import sync_paths
 from meshwit.system.file_replacement import replace_file
@@ -47,7 +47,7 @@ def read_private(path: Path) -> bytes | None:
         with path.open("rb") as file:
             status = os.fstat(file.fileno())
             if SYSTEM.is_open_to_others(status):
-                raise TrustError(f"{path} can be read by other users of this device", f"run: chmod 600 '{path}'")
+                raise ExposedFileError(f"{path} can be read by other users of this device", f"run: chmod 600 '{path}'")
             if status.st_size > FILE_BYTES_MAX:
                 raise TrustError(f"{path} is too large to be ours ({status.st_size} bytes)")
             return file.read()

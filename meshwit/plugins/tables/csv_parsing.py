@@ -255,9 +255,9 @@ def _rows(text: str, separator: str, what: str, quotes: str) -> Iterator[Row]:
             line = reader.line_num + 1
     except csv.Error as reason:
         error = "a quotation mark is not closed" if "end of data" in str(reason) else str(reason)
-        if "expected after" in error:
+        if "expected after" in str(reason):
             error = 'a value continues after its closing quotation mark: write `"Best" seller` as `"""Best"" seller"`'
-        if "quotation mark" in error and quotes == "double":
+        if error != str(reason) and quotes == "double":
             error += '; `quotes: "none"` keeps quotation marks as text, and `quotes: "backslash"` reads `\\"`'
         raise ValueError(f"{what}, line {line}: {error}") from None
     finally:

@@ -12,6 +12,7 @@ import struct
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
+from meshwit.lang.exception_messages import NumberOverflowError
 from meshwit.lang.offer import Operator
 from meshwit.lang.types import ScriptType, article, describe
 from meshwit.lang.value_conversion import convert_scalar
@@ -307,7 +308,9 @@ def _with_range_check(kind: IntegerType, symbol: str, compute: Callable[[Any, An
             return result
         larger = "Decimal" if name.endswith("Long") else "Long"
         reason = f"{left} {symbol} {right} does not fit {name}, which holds {low} to {high}"
-        raise ValueError(f"overflow: {reason}; declare the variable as `{larger}`, or write `{larger}(a) {symbol} b`")
+        raise NumberOverflowError(
+            f"overflow: {reason}; declare the variable as `{larger}`, or write `{larger}(a) {symbol} b`"
+        )
 
     return apply
 
@@ -317,9 +320,9 @@ def _float_operator(kind: FloatingType, symbol: str, compute: Callable[[Any, Any
         try:
             result = kind.rounded(float(compute(float(left), float(right))))
         except OverflowError:
-            raise ValueError(f"overflow: {left} {symbol} {right} does not fit {kind.name}") from None
+            raise NumberOverflowError(f"overflow: {left} {symbol} {right} does not fit {kind.name}") from None
         if math.isinf(result) and not (math.isinf(left) or math.isinf(right)):
-            raise ValueError(f"overflow: {left} {symbol} {right} does not fit {kind.name}")
+            raise NumberOverflowError(f"overflow: {left} {symbol} {right} does not fit {kind.name}")
         return result
 
     return apply
@@ -330,7 +333,7 @@ def _decimal_operator(symbol: str, compute: Callable[[Any, Any], Any]) -> Callab
         try:
             return DECIMAL.bounded(compute(decimal.Decimal(left), decimal.Decimal(right)))
         except decimal.DecimalException:
-            raise ValueError(f"overflow: {left} {symbol} {right} does not fit Decimal") from None
+            raise NumberOverflowError(f"overflow: {left} {symbol} {right} does not fit Decimal") from None
 
     return apply
 

@@ -33,7 +33,7 @@ from meshwit.peer.mesh.lan.multicast_probe import multicast_error
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from meshwit.peer.transport.addresses import Address, in_dialling_order
 from meshwit.peer.trust.certificates import expelled_in
-from meshwit.peer.trust.errors import TrustError
+from meshwit.peer.trust.errors import ExposedFileError, TrustError
 from meshwit.peer.trust.keys import KEY_FILE, DeviceKey
 from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.profile_store import read_membership
@@ -261,7 +261,7 @@ def _profile_errors(folder: Path) -> list[tuple[str, str]]:
             DeviceKey.load(path)
             membership = read_membership(path)
         except TrustError as error:
-            if "by other users" not in error.message:
+            if not isinstance(error, ExposedFileError):
                 faults.append((error.message, error.hint))
             continue
         if membership is not None and expelled_in(membership.chain, membership.expelled) is not None:
