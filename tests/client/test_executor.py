@@ -553,11 +553,18 @@ def test_stream_accepts_single_and_batched_items(session):
         stream.submit("more")
 
 
-def test_a_stream_left_by_an_exception_is_cancelled(session, tmp_path):
+def test_a_stream_left_by_ctrl_c_is_cancelled(session, tmp_path):
     stream = session.stream("Python.Call", arguments=2)
     future = stream.submit(("tests.importable:held_until", [str(tmp_path / "never")]))
-    stream.__exit__(KeyError, KeyError(), None)
+    stream.__exit__(KeyboardInterrupt, KeyboardInterrupt(), None)
     assert future.done()
+
+
+def test_a_stream_left_by_an_exception_finishes_its_items(session):
+    stream = session.stream("Text.Lines")
+    futures = stream.submit_many(["a"] * 500)
+    stream.__exit__(KeyError, KeyError(), None)
+    assert [each.result(0) for each in futures] == [["a"]] * 500
 
 
 def test_session_close_fails_pending_work(tmp_path: Path):
