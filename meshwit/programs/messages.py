@@ -72,6 +72,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         caller_programs: programs that the caller has, separated by `/`.
         is_final: it cannot be repeated, so the caller's device must not leave any folder out of its copy.
         is_fenced: the caller's device can repeat it, so it should not write to another device's own folders.
+        takes_turns: with `in_place`, do not overlap runs that share files with it.
         alone: with `in_place`, wait for other such runs in the folder.
         wants_leftovers: run nothing, and return the new files of the job's interrupted runs.
         view: it runs in a file view where one is possible. The other fields then describe the fallback.
@@ -123,6 +124,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     caller_programs: Content = b""
     is_final: bool = False
     is_fenced: bool = False
+    takes_turns: bool = False
     alone: bool = False
     wants_leftovers: bool = False
     folder_variables: dict[bytes, list[bytes]] = {}

@@ -313,6 +313,7 @@ class CallerFolder:
             is_fenced=self.is_unrestricted and options.allows_repeats and not options.local_paths,
             is_final=not options.allows_repeats,
             alone=is_alone and not course.shares_files,
+            takes_turns=needs_relative_paths and bool(self.supervisor_port) and not self.is_only_run,
             view=self._offer_view(course, options) if has_view else None,
             local_paths=options.local_paths,
             traces_inputs=traces_inputs,

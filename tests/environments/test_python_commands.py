@@ -193,12 +193,20 @@ scratch.write_text(names.read_text() + name)
 time.sleep(0.1)
 scratch.replace(names)
 """
+REWRITING = """
+import sys, time
+from pathlib import Path
+old = (names := Path(sys.argv[2], "names")).read_text()
+time.sleep(0.1)
+names.write_text(old + Path(sys.argv[1]).read_text())
+"""
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("code", [UPDATING, REWRITING], ids=["replaced", "rewritten"])
 @pytest.mark.parametrize("options", ["", "--requires home"])
-def test_a_shared_file_behind_an_absolute_path_loses_no_update(project, options):
-    project.write("a.py", UPDATING)
+def test_a_shared_file_behind_an_absolute_path_loses_no_update(project, options, code):
+    project.write("a.py", code)
     project.write(f"../{project.folder.name}-out/names", "")
     for name in "abcdefgh":
         project.write(f"{name}.txt", name)

@@ -124,7 +124,7 @@ class SharedFolder:
 
     def end(self, run: RunInPlace, ended: End, on_unfinished: Callable[[list[tuple[bytes, PathEntry]]], None]) -> None:
         """Record the changes of a run, and end its turn. If it is unfinished, report what it has created."""
-        claim, created = run.claim, list[str]()
+        claim, created, shared = run.claim, list[str](), list[str]()
         try:
             with self._sequence:
                 self._attribute_changes()
@@ -137,9 +137,12 @@ class SharedFolder:
                 new += run.outside.list_created() if run.outside else ()
                 recorded = self._saved.record(dict.fromkeys(new, ABSENT) | run.earlier, run.appended, run.lost)
                 changed, created = [*recorded.changed, *changed], recorded.created
-                if run.outside and run.outside.has_unexplained_change([*changed, *created]):
+                if run.outside and (shared := run.outside.list_unexplained([*changed, *created])):
                     self._saved.journal.mark_partial()
+                shared += (path for path in run.outside.list_rewritten() if path not in changed) if run.outside else ()
             with self._change:
+                for path in shared[:1]:
+                    self.turns.note_outside(claim, display_path(os.fsencode(path)))
                 self.turns.learn(claim, changed, has_succeeded=ended.has_succeeded)
             if not ended.is_finished:
                 left = {os.fsencode(path): status_of(locate(self._folder, path)) for path in created}

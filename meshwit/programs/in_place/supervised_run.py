@@ -29,7 +29,7 @@ def run_in_place(program: RunningProgram, folder: Path, private: Path, why: str)
         why: see `RunReply.why_in_place`; empty if the request itself asks for that.
     """
     request, nesting = program.request, program.variables.get(NESTING_VARIABLE, "")
-    company = Company.NONE if request.alone else Company.CHECKED if why else Company.ANY
+    company = Company.NONE if request.alone else Company.CHECKED if why or request.takes_turns else Company.ANY
     lock = f"runs{nesting}"
     if company is not Company.ANY:
         program.variables[NESTING_VARIABLE] = f"{nesting}+"

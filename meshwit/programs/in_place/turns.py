@@ -59,6 +59,14 @@ class Turns:
                 if not waiting.is_commit:
                     self._outputs.predict(waiting)
 
+    def note_outside(self, claim: Claim, path: str) -> None:
+        """React to a change in an outside folder that is not named after a run. Call it before `learn`.
+
+        Such folders are not watched, so only a run that has worked alone shows whether runs share files there.
+        """
+        if claim.company is Company.CHECKED and self._trials_left:
+            self.why_serial = self.why_serial or f"{path} has changed, which is not named after a run's arguments"
+
     def remove(self, claim: Claim) -> None:
         """Forget a claim that has ended, or that is given up."""
         next(claims for claims in (self.ending, self.active, self._waiting) if claim in claims).remove(claim)
