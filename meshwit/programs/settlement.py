@@ -427,7 +427,7 @@ class Settlement:
         is_suspect = findings.swept and policy.suspects_deletions(run.course)
         return Attempt(
             changes=reply.changes,
-            seen=ChainMap(self._recognize(findings.received), seen) if findings.received and is_trusted else seen,
+            seen={**seen, **self._recognize(findings.received)} if findings.received and is_trusted else seen,
             findings=findings,
             missed=reply.missed,
             is_home=is_home,

@@ -159,7 +159,7 @@ class SimulatedPool:
             return False
 
         async def claim() -> None:
-            refusal = await ask(number, ConnectionClaim())
+            refusal = (await ask(number, ConnectionClaim())).refusal
             if not is_running():
                 return
             if refusal is None:

@@ -28,5 +28,15 @@ def read_results(shell):
         return files | {"rows.db": sorted(item for [item] in database.execute("select item from rows"))}
 
 
+@contextlib.contextmanager
+def lose_packets(device):
+    """Drop all that reaches a device from the network."""
+    device.host.run(["nft", "add table inet loss { chain in { type filter hook input priority 0; iif != lo drop; }; }"])
+    try:
+        yield
+    finally:
+        device.host.run(["nft", "delete table inet loss"])
+
+
 def each_once(count):
     return {str(item): 1 for item in range(1, count + 1)}

@@ -27,7 +27,7 @@ def locked():
 
 
 def open_database():
-    import sqlite3
+    import sqlite3  # noqa: PLC0415
 
     return contextlib.closing(sqlite3.connect("rows.db", timeout=60))
 
@@ -93,7 +93,7 @@ def read_credentials(item):
 
 def perform(steps, item):
     if "insert" in steps or "select" in steps:
-        import sqlite3  # noqa: F401 - a program imports what it uses at its top, and nothing else
+        import sqlite3  # noqa: F401, PLC0415 - a program imports what it uses at its top, and nothing else
     for step in steps.split(","):
         globals()[step](item)
 

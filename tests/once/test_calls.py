@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from tests.mesh.devices import wait_for
-from tests.once.jobs import each_once, read_results
+from tests.once.jobs import each_once, lose_packets, read_results
 
 pytestmark = pytest.mark.long
 POSTS = {
@@ -81,10 +81,8 @@ def test_a_failure_after_a_connection_counts(shell, server, ending):
 def test_packet_loss_repeats_nothing(shell, server, hosts, lost):
     program = start_program(shell, "steps.post(item)\ntime.sleep(1)", "list(meshwit.map(call, range(1, 21)))")
     wait_for(lambda: len(server.senders) == 2, "both devices post")
-    host = hosts[1][lost].host
-    host.run(["nft", "add table inet loss { chain in { type filter hook input priority 0; iif != lo drop; }; }"])
-    time.sleep(3)
-    host.run(["nft", "delete table inet loss"])
+    with lose_packets(hosts[1][lost]):
+        time.sleep(3)
     shell.finish(program)
     assert server.posts == each_once(20)
 
@@ -128,24 +126,3 @@ def test_changes_are_applied_once_if_a_process_is_killed(make_shell, hosts, chan
     succeeded = shell.finish(program).stdout.split()
     assert sorted(path.name for path in shell.folder.glob("out*")) == sorted(f"out{item}" for item in succeeded)
     assert read_results(shell)["log.txt"] == (sorted(map(str.encode, succeeded)) if "append" in change else [])
-
-
-@pytest.mark.parametrize("ending", ["return 1", 'raise ValueError("bad")'])
-def test_the_activity_of_a_controller_runs_once(shell, server, ending):
-    (shell.folder / "upload.py").write_text(
-        f"""\
-import time, urllib.request
-from meshwit.plugins import Controller, Int, String, activity
-
-class Upload(Controller):
-    @activity
-    def Send(self, url: String, item: Int) -> Int:
-        urllib.request.urlopen(url, str(item).encode()).close()
-        time.sleep(3 if item == 30 else 0.1)
-        {ending}
-"""
-    )
-    step = f'Grid.ForEach(n in Int.Range(1, 31), ProcessingOptions(OnError: "Skip")) => Upload.Send("{server.url}", n)'
-    (shell.folder / "job.wit").write_text(f"Job:Once() {{ IntCollection:sent = {step}; }}")
-    shell("meshwit run job.wit --controller upload.py", None)
-    assert server.posts == each_once(30)

@@ -1,6 +1,7 @@
 """Gathers what a run in a copy has written, for the next runs that take its lock."""
 
 import contextlib
+import io
 from collections.abc import Callable
 from functools import partial
 from typing import BinaryIO
@@ -19,7 +20,7 @@ class WrittenFiles:
         self._room, self._laid_out = PASSED_BYTES_MAX, workspace.entries()
         for path in workspace.inspect().updated:  # its changes have only the end of a file that has grown
             if not self._laid_out[path].is_partial:
-                self._add(path, partial(workspace.locate(path).open, "rb"))
+                self._add(path, partial(io.FileIO, workspace.locate(path)))
 
     def complete(self, changes: Entries, store: BlobSource) -> ConnectionClaim:
         """Return the claim that passes them on."""
