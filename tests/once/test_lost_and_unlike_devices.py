@@ -79,7 +79,7 @@ def test_a_job_names_the_connected_items_of_a_lost_device():
 
 @pytest.mark.parametrize("options", ["gpus=1, retries=0", "gpus=1", "requires='not home'"])
 def test_a_call_that_raises_starts_once_if_the_caller_cannot_judge_it(options):
-    with separate_hosts(3, "--slots", "1", "--gpus", "1") as (work, made), serve_counts(made[0]) as server:
+    with separate_hosts(3, "--slots", "1", "--resource", "gpu=1") as (work, made), serve_counts(made[0]) as server:
         shell = fill_folder(Shell(work, made[0]), server)
         (work / "main.py").write_text(CALLS.format("print('start', flush=True); time.sleep(1); 1 / 0", options, 4))
         done = shell("python main.py")

@@ -270,7 +270,7 @@ class PoolCore:
         if finished:
             self._dispatch.next_run(slot, effects)
             slot.since = now
-            self._pool.put_back(run, run.rest(), effects)
+            self._pool.put_back_unstarted(run, run.rest(), effects)
             if slot.is_spent and slot.is_idle:
                 self._kill(slot, now, effects, blameless=True)
             self._dispatch.dispatch(now, effects)
@@ -303,7 +303,7 @@ class PoolCore:
                 if run is slot.running:
                     self._pool.began(run, effects)
                     slot.since = slot.since if first else now
-                self._pool.put_back(run, back, effects)
+                self._pool.put_back_unstarted(run, back, effects)
                 if run is slot.running and run.rest() and not (run.is_spared or run.step_id in self._pool.steps):
                     self._kill(slot, now, effects, blameless=True)  # cancelled, and begun just before
                 self._dispatch.dispatch(now, effects)

@@ -240,6 +240,12 @@ class PoolState:
         else:
             self._end_dropped(run.batch_id, batch, effects)
 
+    def put_back_unstarted(self, run: RunRecord, positions: Sequence[int], effects: list[Effect]) -> None:
+        """The same, for positions that their process has given up. A call may have connected while it was loaded."""
+        if (batch := self.batches.get(run.batch_id)) is not None and batch.connected:
+            batch.connected.difference_update(positions)
+        self.put_back(run, positions, effects)
+
     def withdraw(self, batch_id: int, unwanted: AbstractSet[int]) -> list[int]:
         """Remove positions of a batch from the queue, where the others keep their place; returns those found."""
         found: list[int] = []

@@ -359,6 +359,7 @@ class WorkerRuntime:
             SlotBatch.current, state.items = state, items
             with collect_warnings() as warnings:
                 self._run_tasks(state, function, items, warnings)
+            RunningTask.has_connected = False  # a call may have connected while it was loaded, and then been recalled
             SlotBatch.current, state.items = None, []
         else:
             for position in range(state.run.count):
