@@ -74,7 +74,7 @@ class TaskFault(msgspec.Struct, frozen=True):
     Attributes:
         pickled: the exception itself, for the Python caller that made the call; may be empty.
         span, called_in: the place in a job of the script that the task ran, see `Failure`.
-        discard, has_connected: see `TaskFailure`.
+        discard, has_connected, is_about_null: see `TaskFailure`.
     """
 
     kind: str
@@ -88,6 +88,7 @@ class TaskFault(msgspec.Struct, frozen=True):
     called_in: tuple[int, ...] = ()
     discard: Discard | None = None
     has_connected: bool = False
+    is_about_null: bool = False
 
 
 class PickledError(Exception):

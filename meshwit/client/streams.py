@@ -19,15 +19,13 @@ from weakref import WeakSet
 from meshwit.client.executor import task_output
 from meshwit.client.executor.task_limit import TaskLimit
 from meshwit.client.interruptions import leave_block
-from meshwit.client.task_errors import StreamEndedError, task_error
+from meshwit.client.task_errors import NotPermittedError, StreamEndedError, task_error
 from meshwit.events import PeersLeftOut, Printed, StreamEvent
 from meshwit.outcome import TaskFault
 from meshwit.peer.protocol.stream_needs import ItemLabel
 
 _OF_CALLS: Final = re.compile(r"`Python\.Call\w*`")
 """Matches the internal activities that call functions, which callers never see."""
-LACKS: Final = "lacks python."
-"""Part of the reason if peers allow no functions or pickles."""
 WAIT_SLICE_S: Final = 0.5
 """On Windows a wait without a timeout cannot be interrupted from the keyboard."""
 WINDOW_MAX: Final = 4096
@@ -477,7 +475,7 @@ class Stream(abc.ABC):
             entries += [each for each in waiting if each.future.running() or each.future.set_running_or_notify_cancel()]
             self._waiting.clear()
         reason = self._over
-        if isinstance(reason, StreamEndedError) and self.hint and LACKS in str(reason):
+        if isinstance(reason, NotPermittedError) and self.hint:
             why = _OF_CALLS.sub("this call", str(reason))
             reason = StreamEndedError(f"{why}: {self.hint}")  # only now: it may end before its hint is set
         for entry in entries:

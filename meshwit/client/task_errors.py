@@ -64,6 +64,10 @@ class StreamEndedError(Exception):
     """The stream ended before the task did: it was cancelled, or no peer leads it any more."""
 
 
+class NotPermittedError(StreamEndedError):
+    """No device allows the stream's functions or pickles."""
+
+
 def exception_of(reason: BaseException | None, lines: str) -> BaseException:
     """The exception of a function, with the end of its traceback; a `TaskError` if it could not be pickled."""
     if reason is None:

@@ -34,6 +34,7 @@ class Failure(msgspec.Struct, frozen=True):
         traceback: last lines of the remote traceback, or empty.
         output: text that the activity had printed, shortened.
         called_in: lines of the script that called the jobs around it, the innermost first.
+        is_about_null: see `NullValueError`.
     """
 
     message: str
@@ -46,6 +47,7 @@ class Failure(msgspec.Struct, frozen=True):
     traceback: str = ""
     output: str = ""
     called_in: tuple[int, ...] = ()
+    is_about_null: bool = False
 
 
 class Failed(Exception):  # noqa: N818 - a failure of the script, not of this program

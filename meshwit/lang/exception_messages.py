@@ -10,6 +10,7 @@ SELF_EXPLAINING: Final = {
     "FileNotFoundError",
     "FileExistsError",
     "meshwit.lang.control.Failed",
+    "meshwit.lang.exception_messages.NullValueError",
     "meshwit.lang.exception_messages.NumberOverflowError",
     "meshwit.attempts.causes.DiscardError",
     # These are in stored job records.
@@ -17,6 +18,10 @@ SELF_EXPLAINING: Final = {
     "meshwit.pycall.worker.file_guard.ForeignFileError",
 }
 """Exceptions with self-explanatory messages; others are prefixed with their class name."""
+
+
+class NullValueError(ValueError):
+    """A value is NULL where that cannot be used. It may stand for a skipped item, which `resume` then repeats."""
 
 
 class NumberOverflowError(ValueError):

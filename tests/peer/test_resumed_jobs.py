@@ -231,6 +231,26 @@ def test_resume_supplies_missing_skipped_item(desk, task):
     assert desk.resume().returned == [122]
 
 
+SKIPPING = f"IntCollection:ys = Grid.ForEach(x in [10, 11], {SKIP}) => Lab.Fussy(x, notes, missing);"
+
+
+@pytest.mark.parametrize(
+    "use", ["Return(x + 1);", "Bool:b = NULL; If (x != NULL) { b = true; } Return(Transform.Filter(y in [x]) => b);"]
+)
+def test_a_task_that_failed_on_a_skipped_item_gets_it(desk, use):
+    main = SKIPPING + "Return(Grid.ForEach(y in ys) => One(y, notes, missing));"
+    assert "NULL" in desk.run(main, use).error.message
+    desk.missing.touch()
+    assert desk.resume().state is JobState.COMPLETED
+
+
+def test_a_failure_that_only_mentions_null_keeps_the_skipped_items(desk):
+    assert "NULL" in desk.run(SKIPPING + 'Files.ReadText("NULL"); Return(ys);').error.message
+    desk.missing.touch()
+    (desk.work / "NULL").touch()
+    assert desk.resume().returned == [[100, None]]
+
+
 FUSSY = f"Grid.ForEach(x in [11], {SKIP}) => Lab.Fussy(x, notes, missing);"
 
 

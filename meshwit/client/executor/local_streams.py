@@ -13,7 +13,7 @@ import msgspec
 
 from meshwit import events
 from meshwit.client.streams import Stream
-from meshwit.client.task_errors import StreamEndedError
+from meshwit.client.task_errors import NotPermittedError, StreamEndedError
 from meshwit.files.live_output import OutputChunk
 from meshwit.lang import compiled_script as ir
 from meshwit.lazy import lazy_module
@@ -121,4 +121,5 @@ class LocalStream(Stream):
 def _end_reason(leader: Any) -> Exception:
     assert leader is not None
     failure = leader.failure if isinstance(leader, StreamLeader) else None
-    return StreamEndedError(failure.message if failure is not None else "the job was cancelled")
+    kind = NotPermittedError if failure is not None and leader.lacks_permission else StreamEndedError
+    return kind(failure.message if failure is not None else "the job was cancelled")

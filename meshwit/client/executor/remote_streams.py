@@ -17,7 +17,7 @@ from meshwit.client.connection import job_client
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.connection.web_socket import ClosedError, WebSocket
 from meshwit.client.streams import Entry, Stream
-from meshwit.client.task_errors import StreamEndedError
+from meshwit.client.task_errors import NotPermittedError, StreamEndedError
 from meshwit.codec import Codec, CodecError
 from meshwit.peer.control.job_messages import (
     MESSAGE_BYTES_MAX,
@@ -242,6 +242,8 @@ class RemoteStream(Stream):
                     event = event_of(message)
                     if isinstance(event, events.StreamEvent):
                         self._show_event(event)
+                case StreamEnded(why=why, lacks_permission=True):
+                    return NotPermittedError(why)
                 case StreamEnded(why=why):
                     return StreamEndedError(why) if why else None
                 case _:

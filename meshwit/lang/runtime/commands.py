@@ -131,6 +131,6 @@ def add_call_site(reason: Failed, line: int) -> Failed:
     return Failed(msgspec.structs.replace(reason.failure, called_in=lines))
 
 
-def failure_at(span: Span, message: str, activity: str = "") -> Failed:
+def failure_at(span: Span, message: str, activity: str = "", *, is_about_null: bool = False) -> Failed:
     """Create a failure at a script location."""
-    return Failed(Failure(message, span, activity))
+    return Failed(Failure(message, span, activity, is_about_null=is_about_null))

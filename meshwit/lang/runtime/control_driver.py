@@ -177,7 +177,7 @@ class ControlDriver:
                         inner = Frame(frame.slots, frame.parent, path, frame.branch, frame.depth)
                         answer = (yield from code.run(inner)) if code.waits else code.run(inner)
                         if answer is None:
-                            raise failure_at(span, "a condition must be a Bool, this is NULL")
+                            raise failure_at(span, "a condition must be a Bool, this is NULL", is_about_null=True)
                     case Sleep(duration_ms=duration, text=text, since_last=since):
                         yield SleepCommand(path, duration, text, last_sleep if since else None, span)
                         last_sleep = path

@@ -14,6 +14,7 @@ from typing import Any, Protocol
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.control import Failed
 from meshwit.lang.equality import values_equal
+from meshwit.lang.exception_messages import NullValueError
 from meshwit.lang.map_key_matching import changes_by_name, wrap_merge
 from meshwit.lang.offer import Offer, reads_table
 from meshwit.lang.runtime.commands import failure_at
@@ -229,7 +230,7 @@ class ExpressionCompiler:
                 if found is not None and found.apply is not None:
                     return found.apply
             if left is None or right is None:
-                raise ValueError(NULL_HAS_NO_VALUE)
+                raise NullValueError(NULL_HAS_NO_VALUE)
             raise ValueError(f"`{symbol}` does not work between {describe(left)} and {describe(right)}")
 
         def apply(left: Any, right: Any) -> Any:
@@ -361,7 +362,7 @@ class ExpressionCompiler:
     def walk(self, type: str, value: Any, span: Span, *, is_new: bool) -> Waiting:
         """Copy the source of `item in source` to a new list, yielding to other jobs if it is large."""
         if value is None:
-            raise failure_at(span, "NULL cannot be iterated over")
+            raise failure_at(span, "NULL cannot be iterated over", is_about_null=True)
         if isinstance(value, LazyValue):
             assert self.meter is not None
             self.meter.weigh(value, span)
@@ -426,13 +427,15 @@ def fail_with(reason: BaseException, span: Span, activity: str) -> Failed:
     if isinstance(reason, SystemExit):
         return failure_at(span, f"SystemExit: the activity called sys.exit({reason.code})", activity)
     if isinstance(reason, (ValueError, ArithmeticError, LookupError, OSError)):
-        return failure_at(span, str(reason) or type(reason).__name__, activity)
+        return failure_at(
+            span, str(reason) or type(reason).__name__, activity, is_about_null=isinstance(reason, NullValueError)
+        )
     return failure_at(span, f"{type(reason).__name__}: {reason}", activity)
 
 
 def _to_failure(reason: BaseException, values: list[Any], span: Span, activity: str) -> Failed:
     if isinstance(reason, TypeError | AttributeError) and any(value is None for value in values):
-        return failure_at(span, NULL_HAS_NO_VALUE, activity)
+        return failure_at(span, NULL_HAS_NO_VALUE, activity, is_about_null=True)
     return fail_with(reason, span, activity)
 
 
@@ -446,7 +449,7 @@ def _combine(parts: list[Plain], function: Callable[..., Any], span: Span, activ
                     return function(value)
                 except (Exception, SystemExit) as reason:
                     if value is None and not isinstance(reason, ValueError):
-                        raise failure_at(span, NULL_HAS_NO_VALUE, activity) from reason
+                        raise failure_at(span, NULL_HAS_NO_VALUE, activity, is_about_null=True) from reason
                     raise fail_with(reason, span, activity) from reason
 
         case [left, right]:
@@ -458,7 +461,7 @@ def _combine(parts: list[Plain], function: Callable[..., Any], span: Span, activ
                 except (Exception, SystemExit) as reason:
                     # An activity that takes NULL gives its own reason; an operator cannot.
                     if (a is None or b is None) and not (activity and isinstance(reason, ValueError)):
-                        raise failure_at(span, NULL_HAS_NO_VALUE, activity) from reason
+                        raise failure_at(span, NULL_HAS_NO_VALUE, activity, is_about_null=True) from reason
                     raise fail_with(reason, span, activity) from reason
 
         case _:
@@ -498,7 +501,7 @@ def _convert(kind: ScriptType, value: Any) -> Any:
 
 def _require_value(value: Any) -> Any:
     if value is None:
-        raise ValueError("NULL has no members and no items")
+        raise NullValueError("NULL has no members and no items")
     return value
 
 

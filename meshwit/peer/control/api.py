@@ -287,6 +287,10 @@ class StreamRun(Protocol):
     def cancel(self) -> None:
         """End the stream now."""
 
+    @property
+    def lacks_permission(self) -> bool:
+        """Whether it has failed because no device allows its functions or pickles."""
+
     async def ended(self) -> str:
         """Wait for the end. Returns why items lack an outcome, or an empty string."""
 

@@ -251,6 +251,7 @@ class StreamEnded(msgspec.Struct, frozen=True, tag="stream_ended"):
     """No more outcomes follow; `why` is the reason if items have none. Last message."""
 
     why: str = ""
+    lacks_permission: bool = False
 
 
 class Fragment(msgspec.Struct, frozen=True, tag="fragment"):

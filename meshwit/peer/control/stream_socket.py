@@ -144,7 +144,7 @@ async def _notify(
                 await send(event_message(outcomes.events.popleft()))
             if not outcomes.waiting:
                 if ending.done():
-                    await send(encode(StreamEnded(ending.result())))
+                    await send(encode(StreamEnded(ending.result(), stream.lacks_permission)))
                     return
                 outcomes.changed.clear()
                 await outcomes.changed.wait()

@@ -60,6 +60,7 @@ class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
         traceback: last lines, frames of the activity only; may be empty.
         pickled: see `PickledError`.
         span, called_in: the place in a job of the script that the task ran, see `lang.control.Failure`.
+        is_about_null: see `NullValueError`.
         modules: see `PackageWatch.culprits`.
         awaits_environment: the device builds another environment, in which the item is to be repeated.
         discard: set if the cause is not the task's own.
@@ -77,6 +78,7 @@ class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
     awaits_environment: bool = False
     discard: Discard | None = None
     has_connected: bool = False
+    is_about_null: bool = False
 
 
 class UnfitWorkerError(Exception):

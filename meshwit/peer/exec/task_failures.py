@@ -12,7 +12,7 @@ from meshwit.attempts.verdicts import describe_final_failure
 from meshwit.environments.descriptions import LackingPackagesError
 from meshwit.lang import control
 from meshwit.lang.control import Failure
-from meshwit.lang.exception_messages import type_name
+from meshwit.lang.exception_messages import NullValueError, type_name
 from meshwit.lazy import lazy_module
 from meshwit.outcome import PickledError
 from meshwit.peer.exec.messages import FailureKind, TaskFailure
@@ -49,6 +49,7 @@ def failure_of(kind: FailureKind, error: BaseException) -> TaskFailure:
         pickled=pickled,
         span=span,
         called_in=called_in,
+        is_about_null=failure.is_about_null if isinstance(failure, Failure) else isinstance(error, NullValueError),
         modules=modules,
         discard=error.discard if isinstance(error, DiscardError) else None,
     )

@@ -625,6 +625,11 @@ class LedStream:
         """End the stream now."""
         self._leader_service.cancel(self._job)
 
+    @property
+    def lacks_permission(self) -> bool:
+        """See `StreamLeader.lacks_permission`."""
+        return self._leader.lacks_permission
+
     async def ended(self) -> str:
         """Wait for the stream to end; returns why it failed, or an empty string."""
         await self._job.ended.wait()

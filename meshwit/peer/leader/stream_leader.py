@@ -176,6 +176,14 @@ class StreamLeader(Leader):
         self._closed = True
         return self._advance(now)
 
+    @property
+    def lacks_permission(self) -> bool:
+        """Whether it has failed with no device that may run its functions, although one meets all other needs."""
+        requires = self._step.settings.requires
+        offers = [each.offered for each in self._dispatcher.workers.values() if each.offered is not None]
+        is_unmet = self.failure is not None and not any(map(requires.met_by, offers))
+        return is_unmet and any(requires.met_by(with_any_function(each, self._requires)) for each in offers)
+
     def forbid_duplicates(self) -> None:
         """Start no second copies from now on: the calls have turned out to use files."""
         self._step.scheduler.forbid_duplicates()

@@ -511,6 +511,7 @@ def _fault_of(report: TaskResults, number: int) -> TaskFault:
         output,
         report.worker,
         pickled=failure.pickled,
+        is_about_null=failure.is_about_null,
         span=failure.span,
         called_in=failure.called_in,
         discard=failure.discard,

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshwit.blob import Blob, BlobSource
+from meshwit.lang.exception_messages import NullValueError
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.blender.types import RenderResultValue
@@ -21,7 +22,7 @@ def require_results(results: Sequence[RenderResultValue | None]) -> list[RenderR
     gaps = [position for position, result in enumerate(results) if result is None]
     if gaps:
         shown = ", ".join(f"results[{position}]" for position in gaps[:5]) + (", …" if len(gaps) > 5 else "")
-        raise ValueError(f"{len(gaps)} of {len(results)} results are NULL ({shown}): render them again")
+        raise NullValueError(f"{len(gaps)} of {len(results)} results are NULL ({shown}): render them again")
     found = [result for result in results if result is not None]
     if not found:
         raise ValueError("there are no results: at least 1 is needed")

@@ -15,6 +15,7 @@ from meshwit.lang import control
 from meshwit.lang.columns.column_cells import ColumnCells
 from meshwit.lang.columns.column_rows import ColumnRows
 from meshwit.lang.control import Control
+from meshwit.lang.exception_messages import NullValueError
 from meshwit.lang.hints.controller_hints import Hints
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
@@ -83,7 +84,7 @@ class Collections(Controller):
             if isinstance(each, ColumnRows) and (positions := values.true_positions()) is not None:
                 return each.select(positions)
             values = values.to_list()
-        yield from _refuse_null("Filter", values)
+        _refuse_null("Filter", values)
         if isinstance(each, LazyValue):
             return each.select(list(compress(range(len(each)), values)))
         return list(compress(each, values))
@@ -266,14 +267,14 @@ class Collections(Controller):
 
 def _apply_test(name: str, items: Sequence[Any], test: control.Arrow) -> Control:
     values = yield control.ApplyEach(test, items)
-    yield from _refuse_null(name, values)
+    _refuse_null(name, values)
     return values
 
 
-def _refuse_null(name: str, values: list[Any]) -> Control:
+def _refuse_null(name: str, values: list[Any]) -> None:
     if None in values:
         at = values.index(None)
-        yield control.Fail(f"Transform.{name} needs true or false after `=>`, for item {at} it was NULL")
+        raise NullValueError(f"Transform.{name} needs true or false after `=>`, for item {at} it was NULL")
 
 
 def _first_of_each(items: Sequence[Any], values: Sequence[Any]) -> tuple[list[Any], str]:

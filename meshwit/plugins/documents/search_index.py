@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshwit.files.access_log import FileAccess
+from meshwit.lang.exception_messages import NullValueError
 from meshwit.plugins.context import Context, find_job_files
 from meshwit.plugins.documents.typography import plain_letters
 from meshwit.plugins.file_access.paths import make_folder, resolve_inside
@@ -32,7 +33,9 @@ def write_index(context: Context, path: str, names: Sequence[str], texts: Sequen
     if len(names) != len(texts):
         raise ValueError(f"there are {len(names):,} names for {len(texts):,} texts")
     if len(set(names) - {None}) != len(names):
-        raise ValueError("each text needs a name of its own, but a name is repeated or NULL")
+        raise (NullValueError if None in names else ValueError)(
+            "each text needs a name of its own, but a name is repeated or NULL"
+        )
     file = resolve_inside(context, path)
     if file.exists() and not file.is_file():
         raise ValueError(f'"{path}" is not a regular file')

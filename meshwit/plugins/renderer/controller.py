@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from meshwit.blob import Blob as BlobHandle
+from meshwit.lang.exception_messages import NullValueError
 from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Blob, Int, String
 from meshwit.plugins.context import Context
@@ -147,7 +148,7 @@ class Renderer(Controller):
         """The frame assembled from its tiles; fails if a tile is missing, given twice, or of another frame."""
         if not tiles or None in tiles:
             what = f"tiles[{tiles.index(None)}] is NULL" if tiles else "there are no tiles"  # type: ignore[arg-type]
-            raise ValueError(f"no frame can be made from these tiles: {what}")
+            raise (NullValueError if tiles else ValueError)(f"no frame can be made from these tiles: {what}")
         frame = tiles[0].tile.frame
         for position, one in enumerate(tiles):
             if one.tile.frame != frame:

@@ -11,6 +11,7 @@ import msgspec
 
 from meshwit.blob import Blob, size_text
 from meshwit.codec import WireType
+from meshwit.lang.exception_messages import NullValueError
 from meshwit.lang.offer import Operator
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, Member, ScriptType, article, describe
 from meshwit.lang.value_conversion import convert_scalar, list_items
@@ -292,7 +293,7 @@ def simple_operators() -> Iterator[Operator]:
 
 def _negate(value: bool | None) -> bool:
     if value is None:
-        raise ValueError("NULL is neither true nor false")
+        raise NullValueError("NULL is neither true nor false")
     return not value
 
 

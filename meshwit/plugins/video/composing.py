@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from meshwit.blob import Blob
+from meshwit.lang.exception_messages import NullValueError
 from meshwit.plugins.context import Context
 from meshwit.plugins.image.file_formats import PillowImage, load_image
 from meshwit.plugins.video.encoding import check_fps, encode_video
@@ -42,7 +43,7 @@ def _images(images: Sequence[Blob | None], missing: str) -> Iterator[tuple[str, 
     gaps = [position for position, image in enumerate(images) if image is None]
     if gaps and missing == "Fail":
         shown = ", ".join(f"images[{position}]" for position in gaps[:5]) + (", …" if len(gaps) > 5 else "")
-        raise ValueError(
+        raise NullValueError(
             f"{len(gaps)} of {len(images)} images are NULL ({shown}): render them again, or pass missing: "
             '"Hold" or missing: "Skip"'
         )

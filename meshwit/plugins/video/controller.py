@@ -4,6 +4,7 @@ import math
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Annotated, Any
 
+from meshwit.lang.exception_messages import NullValueError
 from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Blob, Bool, Double, Int, Script, String
 from meshwit.plugins.context import Context
@@ -128,7 +129,7 @@ class Videos(Controller):
         Others are re-encoded, keeping their timing and audio, and must have the same size."""
         if not videos or None in videos:
             what = f"videos[{videos.index(None)}] is NULL" if videos else "there are none"
-            raise ValueError(f"these videos cannot be joined: {what}")
+            raise (NullValueError if videos else ValueError)(f"these videos cannot be joined: {what}")
         with composing.new_video(context) as path:
             if transcoding.can_join_losslessly(videos):
                 encoding.join_videos([video.path for video in videos], path, transcoding.joined_metadata(videos))

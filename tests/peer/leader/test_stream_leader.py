@@ -303,6 +303,14 @@ def test_only_devices_that_lack_something_are_reported(requires, named):
     assert [name for event in led.events if isinstance(event, events.PeersLeftOut) for name in event.peers] == named
 
 
+@pytest.mark.parametrize(
+    ("requires", "lacks"), [("python.pickle", True), ("gpu", False), ("python.pickle and gpu", False)]
+)
+def test_a_stream_knows_whether_a_permission_would_have_helped(requires, lacks):
+    led = StreamHarness(peer("eve", capabilities={}), requires=requires)
+    assert (led.leader.state, led.leader.lacks_permission) == (JobState.FAILED, lacks)
+
+
 def test_attack_member_returns_own_pickle():
     """Its result would run any code in the program that called."""
     led = calling(peer("here", capabilities={}), peer("eve", capabilities=PICKLES))

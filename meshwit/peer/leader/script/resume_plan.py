@@ -204,7 +204,7 @@ def plan_resume(
             raise LookupError(f"it has no finished item {min(unknown)} that ran as one task; items count from 0")
         plan.skipped[largest] = sorted(finished)
     # A job that has failed by itself keeps its skipped items, or all its later work would be lost.
-    if not (plan.failed or plan.stale) or any("NULL" in each.failure.message for each in script.uncaught):
+    if not (plan.failed or plan.stale) or any(each.failure.is_about_null for each in script.uncaught):
         trails = [trail for item, trail in script.skipped if items is None or item in items]
         plan.failed.update(run.causes(trails))
         plan.stale.update(run.stale(trails))

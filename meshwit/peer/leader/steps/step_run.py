@@ -534,6 +534,7 @@ class StepRun:
             traceback=fault.traceback,
             output=fault.output,
             called_in=fault.called_in,
+            is_about_null=fault.is_about_null,
         )
 
     def with_file_names(self, message: str, number: int) -> str:
