@@ -21,7 +21,7 @@ LINES_MAX = 800
 TEST_MODULES_WITHOUT_PLACEMENT_MAX = 5
 VAGUE_NAMES = {"utils", "util", "helpers", "helper", "common", "manager", "base", "misc"}
 
-SHARED = "blob cancel_shield codec events extras files lazy model moved_modules outcome system version"
+SHARED = "attempts blob cancel_shield codec events extras files lazy model moved_modules outcome system version"
 """Every package may import those of these that are below it."""
 PACKAGE_IMPORTS = {
     **dict.fromkeys(SHARED.split(), ""),
@@ -86,6 +86,7 @@ PACKAGE_IMPORTS["peer"] = " ".join(
 )
 
 CORES = (
+    "meshwit/attempts",
     "meshwit/lang",
     "meshwit/gossip",
     "meshwit/peer/sched",
@@ -102,6 +103,7 @@ SHELLS = {
     "meshwit/peer/leader/progress/job_feed.py",
     "meshwit/peer/leader/file_sending.py",
     "meshwit/peer/leader/held_messages.py",
+    "meshwit/peer/leader/committed_calls.py",
     "meshwit/peer/leader/persistent_callers.py",
     "meshwit/peer/leader/verification/content_comparison.py",
     *(
@@ -111,6 +113,7 @@ SHELLS = {
     "meshwit/peer/leader/worker_messenger.py",
     "meshwit/peer/leader/worker_reports.py",
     "meshwit/peer/worker/worker_service.py",
+    "meshwit/peer/worker/connection_claims.py",
     "meshwit/peer/worker/step_environments.py",
     "meshwit/peer/worker/step_templates.py",
     "meshwit/peer/worker/file_view_fallback.py",

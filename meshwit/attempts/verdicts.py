@@ -5,7 +5,7 @@ import enum
 from meshwit.attempts.causes import Discard, DiscardReason
 
 
-class Verdict(enum.Enum):
+class AttemptVerdict(enum.Enum):
     """What becomes of an attempt."""
 
     COUNTS = enum.auto()
@@ -15,11 +15,11 @@ class Verdict(enum.Enum):
     """Its item fails, with an error that names the cause."""
 
 
-def judge(discard: Discard | None, *, has_connected: bool, may_repeat: bool = True) -> Verdict:
+def judge(discard: Discard | None, *, has_connected: bool, may_repeat: bool = True) -> AttemptVerdict:
     """Judge an attempt by what was found wrong with it."""
     if discard is None or (has_connected and discard.is_doubt):
-        return Verdict.COUNTS
-    return Verdict.REPEATS if may_repeat and not has_connected else Verdict.FAILS
+        return AttemptVerdict.COUNTS
+    return AttemptVerdict.REPEATS if may_repeat and not has_connected else AttemptVerdict.FAILS
 
 
 def describe_final_failure(discard: Discard) -> str:

@@ -19,8 +19,8 @@ from meshwit.attempts.causes import DiscardReason
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.named_paths.command_needs import CommandNeeds
+from meshwit.programs.connections.passed_files import FilesToPass
 from meshwit.programs.connections.run_claims import RunClaims
-from meshwit.programs.connections.written_files import WrittenFiles
 from meshwit.programs.in_place.supervised_run import run_in_place
 from meshwit.programs.local_copy import HomeCopy
 from meshwit.programs.messages import (
@@ -40,7 +40,8 @@ from meshwit.programs.snaps import has_snaps, select_snaps
 from meshwit.programs.write_fence import WriteFence, find_denied_path
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.validation import Attempt, check_findings
-from meshwit.workspace.copies.folder_copy import KeptWorkspace, Workspace
+from meshwit.workspace.copies.folder_copy import Workspace
+from meshwit.workspace.copies.kept_workspace import KeptWorkspace
 from meshwit.workspace.copies.layers import NotPortableError
 from meshwit.workspace.copies.outdated_requests import OutdatedRequests
 from meshwit.workspace.copies.parent_folders import Lineage
@@ -100,7 +101,7 @@ class _Execution:
         self._program = RunningProgram(request, host, self._environment, proof, missing_locales, claims, logs=log)
         self._denied, self._is_fenced = b"", False
         self._appended: set[bytes] = set()
-        self._passed: WrittenFiles | None = None
+        self._passed: FilesToPass | None = None
         self._real_root = os.fsencode(self._home.drive) if self._home else request.real_root
 
     def perform(self) -> RunReply:
@@ -224,7 +225,7 @@ class _Execution:
         _privileged_jobs.extend([request.job] if guard.privileged else ())
         if program.claims.has_connected:
             self._appended = guard.appended
-            self._passed = WrittenFiles(workspace) if guard.reported else None
+            self._passed = FilesToPass(workspace) if guard.reported else None
         return reply
 
     def _list_roots(self, workspace: Workspace) -> tuple[bytes, ...] | None:

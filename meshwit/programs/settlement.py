@@ -15,7 +15,7 @@ import msgspec
 
 from meshwit.attempts.causes import UNCHECKED_FAILURE, Discard, DiscardReason
 from meshwit.attempts.claims import PASSED_BYTES_MAX
-from meshwit.attempts.verdicts import Verdict, confines_job, describe_final_failure, judge
+from meshwit.attempts.verdicts import AttemptVerdict, confines_job, describe_final_failure, judge
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.model.display_text import list_some, one_line
@@ -210,7 +210,12 @@ class Settlement:
         entry = self._describe_for_cache(run, reply, attempt)
         obstacles = self._list_obstacles(run, reply, attempt, failure)
         outcome: AppliedAttempt | Discard | None = next(
-            (each for each in obstacles if judge(each, has_connected=attempt.has_connected) is not Verdict.COUNTS), None
+            (
+                each
+                for each in obstacles
+                if judge(each, has_connected=attempt.has_connected) is not AttemptVerdict.COUNTS
+            ),
+            None,
         )
         if not outcome and reply.was_group_killed and attempt.is_finished and (deleted := attempt.list_deleted()):
             cause = f"it deleted {display_path(deleted[0])}, and left processes running that had to be killed"
@@ -230,7 +235,7 @@ class Settlement:
             if outcome.reason is DiscardReason.UNSENT:
                 outcome = outcome._replace(paths=trees or self._folder.add_alike(outcome.paths, run.course.extra))
             remedy = self.waste.find_remedy(outcome.reason, logged.path)
-            if judge(outcome, has_connected=attempt.has_connected) is Verdict.FAILS:
+            if judge(outcome, has_connected=attempt.has_connected) is AttemptVerdict.FAILS:
                 policy.learn_from_failure(run.course, outcome, attempt, reply.device)
                 self.has_runs_in_place |= policy.start.shares_files and policy.has_home
                 self.on_attempt(logged)

@@ -121,7 +121,7 @@ def test_attack_a_sandbox_cannot_mislead_its_peer(pair, tmp_path):
     text = f"""
 def send(**fields):
     from meshwit.peer.exec import messages
-    from meshwit.pycall.worker.running_task import RunningTask
+    from meshwit.attempts.running_task import RunningTask
     runtime = RunningTask.abandon.__self__
     honest = dict(first=0, count=1, values=messages.Encoded(b"\\x91\\xc0"), seconds=bytes(4))
     runtime._send(messages.RunResults(runtime._current.run.serial, **honest | fields))

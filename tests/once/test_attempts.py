@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from meshwit.attempts.causes import UNCHECKED_FAILURE, Discard, DiscardReason
 from meshwit.attempts.claims import GRANTED, ClaimKind, ConnectionClaim, SharedFiles
-from meshwit.attempts.verdicts import Verdict, judge
+from meshwit.attempts.verdicts import AttemptVerdict, judge
 from meshwit.workspace.commits.rerun_placement import FIRST_COURSE, RepeatPolicy, RunPlace
 from meshwit.workspace.commits.validation import Attempt
 
@@ -15,12 +15,12 @@ LOCKED = ConnectionClaim(shared=[b"lock"])
 
 @pytest.mark.parametrize("reason", DiscardReason)
 def test_only_an_attempt_that_has_not_connected_is_repeated(reason):
-    assert judge(Discard(reason, ""), has_connected=False) is Verdict.REPEATS
-    assert judge(Discard(reason, ""), has_connected=True) is Verdict.FAILS
+    assert judge(Discard(reason, ""), has_connected=False) is AttemptVerdict.REPEATS
+    assert judge(Discard(reason, ""), has_connected=True) is AttemptVerdict.FAILS
 
 
 def test_a_doubt_does_not_fail_a_connected_attempt():
-    assert judge(UNCHECKED_FAILURE, has_connected=True) is Verdict.COUNTS
+    assert judge(UNCHECKED_FAILURE, has_connected=True) is AttemptVerdict.COUNTS
 
 
 def test_the_later_of_two_items_that_report_a_file_is_stopped():

@@ -48,14 +48,14 @@ from meshwit.client.each.inputs import COMMAND_BYTES_MAX
 from meshwit.client.each.job_notices import JobNotices
 from meshwit.client.each.run_streams import RunStreams
 from meshwit.client.streams import Stream
-from meshwit.client.task_errors import StreamEndedError
+from meshwit.client.task_errors import StreamEndedError, TaskError
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.model.item_labels import describe_input
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.protocol.stream_needs import SKIPPED_BY, ItemLabel
+from meshwit.peer.protocol.stream_needs import ItemLabel
 from meshwit.programs.halting import Halting
 from meshwit.programs.in_place.claims import Claim
-from meshwit.programs.in_place.supervisor import DUPLICABLE, read_command
+from meshwit.programs.in_place.supervisor import read_command
 from meshwit.programs.messages import RunReply, unpack
 from meshwit.programs.run_preparation import CommandOptions, PreparedRun
 from meshwit.programs.settlement import SettledRun
@@ -141,6 +141,7 @@ class _Try(NamedTuple):
     stream: Stream | None = None
     discarded: tuple[_Try, Future[Any]] | None = None
     is_duplicable: bool = False
+    is_skipped: bool = False
 
     def ended(self, reply: RunReply, warnings: Sequence[ActivityWarning] = ()) -> EndedRun:
         return EndedRun(self.order, Inputs(self.run.values, self.run.number, self.slot), self.command, reply, warnings)
@@ -183,6 +184,8 @@ class Runner:
         self._alone: _Try | None = None
         self._waiting_to_be_alone: deque[_Try] = deque()
         self._waiting_to_share: list[_Try] = []
+        self._turned_away: set[int] = set()
+        """The runs that could not work in place, because they were submitted while duplicates were allowed."""
         self._held: list[tuple[_Try, Future[Any]]] = []
         self._deferred: list[tuple[_Try, Future[Any], Claim]] = []
         self._is_stopping = False
@@ -379,9 +382,8 @@ class Runner:
                 self._follow(one, future, outcome, on_end)
 
     def _is_retried(self, one: _Try, reply: RunReply) -> bool:
-        return not reply.error.startswith(SKIPPED_BY) and bool(
-            reply.failure and one.prepared and one.number < self._plan.tries and not self._halting.is_reached
-        )
+        has_tries = one.prepared and one.number < self._plan.tries and not one.is_skipped
+        return bool(reply.failure and has_tries and not self._halting.is_reached)
 
     def _record(self, one: _Try, reply: RunReply) -> CompletionRecord:
         record = NO_RECORD if self._is_retried(one, reply) else self._plan.record(one.ended(reply))
@@ -391,8 +393,9 @@ class Runner:
     def _find_run(self, command: bytes) -> PreparedRun:
         with self._room:
             found = [one for one in self._open.values() if one.prepared and read_command(one.prepared) == command]
-        if any(one.is_duplicable for one in found):
-            raise OSError(DUPLICABLE)
+            self._turned_away.update(duplicable := [one.order for one in found if one.is_duplicable])
+        if duplicable:  # the loser of two attempts is discarded, which is impossible there
+            raise OSError("a run that may be duplicated cannot work in place")
         if not (found and found[0].prepared):
             raise OSError("the run has ended elsewhere")
         return found[0].prepared
@@ -409,13 +412,15 @@ class Runner:
             self._policy.has_home = self._folder.is_unrestricted = False
             self._settle(one.discarded[0]._replace(stream=None), one.discarded[1], on_end)
             return
-        if error is not None and DUPLICABLE in str(error) and one.stream:
+        if error is not None and one.order in self._turned_away and one.stream:
+            self._turned_away.remove(one.order)
             one.stream.report(uncounted=1)
             self._submit(one)
             return
         if error is not None:
+            one = one._replace(is_skipped=isinstance(error, TaskError) and error.kind == "skipped")
             why_in_place = one.prepared and not one.prepared.has_view and one.prepared.why_in_place
-            why = f"it {why_in_place}, but " if why_in_place and not str(error).startswith(SKIPPED_BY) else ""
+            why = f"it {why_in_place}, but " if why_in_place and not one.is_skipped else ""
             outcome = SettledRun(RunReply(started=time.time()).failed(why + str(error).partition("\n")[0]))
             self._record(one, outcome.reply).write()
         elif (shared := self._supervisor.folder) and one.prepared and (changes := _read_reply(future).changes):

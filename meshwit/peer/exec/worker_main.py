@@ -30,6 +30,7 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.attempts.claims import ClaimAnswer, ConnectionClaim
+from meshwit.attempts.running_task import RunningTask
 from meshwit.codec import Codec, CodecError
 from meshwit.files.access_log import TASK_ENTRIES, drop_reads, pack_uses
 from meshwit.files.output_capture import Capture
@@ -61,7 +62,6 @@ from meshwit.peer.exec.process_start import FORK_SERVER, USUAL_LOADER, USUAL_MOD
 from meshwit.peer.exec.shared_memory import Segments
 from meshwit.peer.exec.task_failures import failure_of, mark_connected
 from meshwit.pycall.pickling.call_loading import CallLoading, CallWithdrawn
-from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.system import SYSTEM
 from meshwit.workspace.file_view.batches.slot_batch import HOLD_S, SlotBatch
 from meshwit.workspace.file_view.call_protocol import TEMPLATE

@@ -7,7 +7,6 @@ connected when the first lock was taken, since later ones work in place.
 
 import contextlib
 import errno
-import fcntl
 import os
 import stat
 import sys
@@ -23,11 +22,13 @@ from meshwit.attempts.claims import PATHS_MAX, ClaimKind, ConnectionClaim
 from meshwit.programs.connections.run_claims import RunClaims
 from meshwit.system.connections import find_listener, is_another_program, list_family
 from meshwit.system.mounting import launcher
+from meshwit.system.mounting.calling_programs import needs_new_folder
 from meshwit.system.mounting.file_locks import list_open_files
 from meshwit.system.mounting.intercepted_calls import (
     CallHandlers,
     ConnectCall,
     LockCall,
+    LockKind,
     SlowAnswer,
     answer_calls,
     answer_elsewhere,
@@ -56,7 +57,7 @@ def can_intercept() -> bool:
 
 
 def _install_filter() -> int:
-    kinds = launcher.CONNECTIONS | launcher.APPENDS
+    kinds = launcher.CONNECTIONS | launcher.CREATIONS
     if os.geteuid() == 0:
         with contextlib.suppress(PermissionError):
             return launcher.install_filter(kinds)
@@ -94,6 +95,8 @@ class CopyGuard:
         self._is_remote, self._may_be_stale = is_remote, may_be_stale
         self._inside = os.path.realpath(os.fsencode(workspace.folder)) + b"/"
         self._locked: set[bytes] = set()
+        self._exclusive: set[bytes] = set()
+        self._folders: set[bytes] = set()
         self.reported: set[bytes] = set()
         self._checked_ports: set[int] = set()
         self._checking, self._has_ended = threading.Lock(), False
@@ -114,9 +117,12 @@ class CopyGuard:
             self._stop(None)
 
     def close(self) -> None:
-        """Let the processes that have outlived the run go on unchecked."""
+        """End the run. The processes that have outlived it go on unchecked."""
         with self._checking:
             self._has_ended = True
+        # A folder that it has kept around its first connection may have been a lock, but was a private one.
+        if self._claims.has_connected and (removed := self._folders - self._select_present(self._folders)):
+            self._claims.connect(ConnectionClaim(ClaimKind.CONNECTED, sorted(removed)[:PATHS_MAX]))
         self._installed.set()
         self._server.join(LEFTOVERS_S)
         if self._notifications >= 0:
@@ -127,7 +133,11 @@ class CopyGuard:
     def _serve(self) -> None:
         self._installed.wait()
         handlers = CallHandlers(
-            self._may_connect, self._note_lock, note_append=self._note_append, may_start=self._may_start
+            self._may_connect,
+            self._note_lock,
+            note_open=self._note_open,
+            note_folder=self._note_folder,
+            may_start=self._may_start,
         )
         if self._notifications >= 0:
             answer_calls(os.dup(self._notifications), handlers)
@@ -137,8 +147,13 @@ class CopyGuard:
         path = os.path.normpath(path)
         return path[len(self._inside) :] if path.startswith(self._inside) else b""
 
-    def _note_append(self, path: bytes) -> None:
-        self.appended.update(filter(None, [self._shorten(path)]))
+    def _note_open(self, path: bytes, flags: int) -> None:
+        if name := self._shorten(path):
+            (self._exclusive if flags & os.O_EXCL else self.appended).add(name)
+
+    def _note_folder(self, path: bytes, thread: int) -> None:
+        if not self._claims.has_connected and (name := self._shorten(path)) and not os.path.lexists(path):
+            (self._exclusive if needs_new_folder(thread) else self._folders).add(name)
 
     def _may_start(self, path: bytes) -> bool:
         if self._has_ended or not _gains_privileges(path):
@@ -168,13 +183,18 @@ class CopyGuard:
         progress = self._workspace.inspect()
         if progress.has_missed or self._has_missed():
             return self._stop(Discard(DiscardReason.UNSENT, "used more than was in its copy"))
-        examined = {self._inside + path + ending for path in self._locked for ending in (b"", b"-shm")}
+        examined = {self._inside + path + ending for path in self._locked.copy() for ending in (b"", b"-shm")}
         locks = list_open_files(list_family(os.getpid())[1:], examined).locks if examined else {}
         held = {name_database(self._shorten(path)) for path, is_exclusive in locks.items() if is_exclusive}
-        written = (path for path in self._locked if path not in progress.unchanged and self._has_content(path))
-        self.reported = {*held, *written, *(set(progress.updated) - self.appended)}
-        claim = ConnectionClaim(shared=sorted(self.reported)[:PATHS_MAX], may_be_stale=self._may_be_stale)
+        written = (path for path in self._locked.copy() if path not in progress.unchanged and self._has_content(path))
+        created, self._folders = self._select_present(self._exclusive), self._select_present(self._folders)
+        self.reported = {*held, *written, *created, *(set(progress.updated) - self.appended)}
+        shared, folders = sorted(self.reported)[:PATHS_MAX], sorted(self._folders)[:PATHS_MAX]
+        claim = ConnectionClaim(shared=shared, folders=folders, may_be_stale=self._may_be_stale)
         return not self._claims.connect(claim).refusal or self._stop(None)
+
+    def _select_present(self, paths: set[bytes]) -> set[bytes]:
+        return {path for path in paths.copy() if os.path.lexists(self._inside + path)}
 
     def _has_content(self, path: bytes) -> bool:
         with contextlib.suppress(OSError):
@@ -190,7 +210,7 @@ class CopyGuard:
 
     def _note_lock(self, call: LockCall) -> SlowAnswer | None:
         path = name_database(self._shorten(call.path))
-        if call.kind != fcntl.LOCK_EX or not path or path in self.reported or self._has_ended:
+        if call.kind is not LockKind.EXCLUSIVE or not path or path in self.reported or self._has_ended:
             return None
         self._locked.add(path)
         return partial(self._await_lock, call, path) if self._claims.has_connected else None

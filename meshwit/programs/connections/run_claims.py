@@ -7,8 +7,8 @@ import msgspec
 
 from meshwit.attempts.causes import OVERTAKEN, Discard, DiscardError, DiscardReason
 from meshwit.attempts.claims import ClaimAnswer, ClaimKind, ConnectionClaim
+from meshwit.attempts.running_task import RunningTask
 from meshwit.programs.messages import RunReply, RunRequest
-from meshwit.pycall.worker.running_task import RunningTask
 
 
 class RunClaims:

@@ -27,8 +27,6 @@ else:
 
 STOPPING_S: Final = 15.0
 """How long a job that ends waits for its runs to be stopped and recorded."""
-DUPLICABLE: Final = "a run that may be duplicated cannot work in place"
-"""The loser of two attempts is discarded, which is impossible there. Such a run must be submitted again."""
 _OPENING: Final[Any] = Decision | Begin
 
 

@@ -19,9 +19,10 @@ import msgspec
 
 from meshwit.attempts.causes import Discard, DiscardError
 from meshwit.attempts.claims import ClaimKind, ConnectionClaim
+from meshwit.attempts.running_task import RunningTask
 from meshwit.lazy import lazy_module
 from meshwit.pycall.worker.audit_events import PROGRAM_EVENTS
-from meshwit.pycall.worker.running_task import RunningTask
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     from meshwit.system import connections
@@ -127,7 +128,7 @@ class ConnectionWatch:
     def _find_unseen(self) -> connections.Server | None:
         """Examining a socket takes milliseconds, so each of this process is examined only once, if it can be told."""
         sockets = set(_list_sockets())
-        is_new, self._examined = not sockets <= self._examined or os.name == "nt", sockets
+        is_new, self._examined = not sockets <= self._examined or SYSTEM.name == "windows", sockets
         if not (is_new or self._has_children):
             return None
         found = connections.list_servers(
@@ -214,7 +215,7 @@ def _identify(descriptor: int) -> _SocketId | None:
 def _list_sockets() -> Iterator[_SocketId]:
     """Listing a folder would raise audit events, which other watchers take for the task's."""
     descriptor = last_used = 2
-    while os.name != "nt" and (descriptor := descriptor + 1) <= last_used + _GAP_MAX:
+    while SYSTEM.name != "windows" and (descriptor := descriptor + 1) <= last_used + _GAP_MAX:
         with contextlib.suppress(OSError):
             status, last_used = os.fstat(descriptor), descriptor
             if stat.S_ISSOCK(status.st_mode):

@@ -31,6 +31,7 @@ import msgspec
 
 import meshwit
 from meshwit.attempts.causes import Discard, DiscardError, DiscardReason
+from meshwit.attempts.running_task import RunningTask
 from meshwit.blob import Blob, BlobSource
 from meshwit.files.output_capture import rewrite_output
 from meshwit.files.unpacked_modules import ABOVE
@@ -59,7 +60,6 @@ from meshwit.pycall.worker.redirection.databases import DATABASE, find_database_
 from meshwit.pycall.worker.redirection.module_files import ModuleFiles
 from meshwit.pycall.worker.redirection.stand_in_paths import StandInPaths
 from meshwit.pycall.worker.redirection.unredirected_use import UnredirectedUse
-from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.system.network_mounts import list_network_mounts
 from meshwit.workspace.paths import display_path
 

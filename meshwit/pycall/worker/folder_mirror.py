@@ -17,6 +17,7 @@ from typing import Final
 
 import msgspec
 
+from meshwit.attempts.running_task import RunningTask
 from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.pycall.caller_system import CallerSystem
@@ -24,7 +25,6 @@ from meshwit.pycall.folder_queries import CallQuery, Conclude
 from meshwit.pycall.local_connection import LocalConnection
 from meshwit.pycall.served_folder import Commit, Describe, FolderAnswer, FolderQuery, Read, Spell
 from meshwit.pycall.worker.letter_case import CallSpellings, OtherCaseError
-from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.copies.folder_copy import Workspace

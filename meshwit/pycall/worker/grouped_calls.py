@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
+from meshwit.attempts.running_task import RunningTask
 from meshwit.blob import Blob
 from meshwit.files.output_capture import Capture
 from meshwit.model.joined_output import split_streams
@@ -20,7 +21,6 @@ from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.pickling.fresh_callables import fresh
 from meshwit.pycall.worker.connection_watch import ConnectionWatch
 from meshwit.pycall.worker.file_guard import ForeignFiles
-from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
 
 GROUP_S_MAX: Final = 0.1

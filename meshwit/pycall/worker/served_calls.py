@@ -8,11 +8,11 @@ import pickle
 from contextlib import suppress
 from typing import Final
 
+from meshwit.attempts.running_task import RunningTask
 from meshwit.files.output_capture import Capture
 from meshwit.pycall.local_connection import Address, connect
 from meshwit.pycall.pickling.call_pickles import answer_of
 from meshwit.pycall.worker.journalling.change_watch import ChangeWatch
-from meshwit.pycall.worker.running_task import RunningTask
 
 SILENCE_MAX_S: Final = 5.0
 """A caller silent for this long is assumed stopped, and loses the slot."""

@@ -15,6 +15,7 @@ from functools import cached_property
 from types import FunctionType, ModuleType
 from typing import Any, Final
 
+from meshwit.attempts.running_task import RunningTask
 from meshwit.pycall.pickling.by_value import dumps_by_value
 from meshwit.pycall.pickling.class_pickles import reuse_known_classes
 from meshwit.pycall.worker.caller_settings import value_in
@@ -22,7 +23,6 @@ from meshwit.pycall.worker.conventions.adoption import Conventions
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.import_watch import ImportWatch
 from meshwit.pycall.worker.main_module import MainNames
-from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.system import SYSTEM
 
 _POLL_S: Final = 0.2

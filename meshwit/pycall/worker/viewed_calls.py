@@ -20,12 +20,12 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.attempts.causes import Discard, DiscardError, DiscardReason
+from meshwit.attempts.running_task import RunningTask
 from meshwit.lazy import lazy_module
 from meshwit.outcome import PickledError
 from meshwit.pycall.pickling.call_loading import CallWithdrawn
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker.file_guard import SHARED_STATE, SHARES, ForeignFiles
-from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.workspace.file_view.batches.slot_batch import SlotBatch
 from meshwit.workspace.file_view.batches.task_words import find_call_words, list_words
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, HOLDS_SOCKET, NEEDS_COMMIT, CallEnd

@@ -2,6 +2,7 @@
 
 import contextlib
 import ctypes
+import enum
 import errno
 import fcntl
 import ipaddress
@@ -40,18 +41,25 @@ class ConnectCall(NamedTuple):
     inode: int
 
 
+class LockKind(enum.Enum):
+    """What a lock call asks for. The values are those of `flock`."""
+
+    SHARED = fcntl.LOCK_SH
+    EXCLUSIVE = fcntl.LOCK_EX
+    RELEASE = fcntl.LOCK_UN
+
+
 class LockCall(NamedTuple):
     """A `flock`, or an `fcntl` that takes or releases a lock.
 
     Attributes:
-        kind: `LOCK_SH`, `LOCK_EX` or `LOCK_UN`.
         is_pending: returns whether the thread still waits for the answer.
     """
 
     thread: int
     descriptor: int
     path: bytes
-    kind: int
+    kind: LockKind
     waits: bool
     is_pending: Callable[[], bool]
 
@@ -71,7 +79,8 @@ class CallHandlers(NamedTuple):
         note_move: receives the old and the new path before a program renames a file or links to it.
         may_write: False if a program must be told that a path is not writable, whatever the kernel would say.
         may_map: decides whether a program may change a file through a memory map.
-        note_append: receives a path that a program opens to append.
+        note_open: receives the path and the flags before a program opens a file exclusively or to append.
+        note_folder: receives the path and the thread before a program makes a folder.
         may_start: decides whether a program may start the one at a path.
         note_interruption: called if a signal has ended the wait of a call, which may then have failed with EINTR.
             None if only calls wait that can fail like this anyway.
@@ -84,7 +93,8 @@ class CallHandlers(NamedTuple):
     note_move: Callable[[bytes, bytes], None] = lambda *_: None
     may_write: Callable[[bytes], bool] = lambda _: True
     may_map: Callable[[bytes], bool] = lambda _: True
-    note_append: Callable[[bytes], None] = lambda _: None
+    note_open: Callable[[bytes, int], None] = lambda *_: None
+    note_folder: Callable[[bytes, int], None] = lambda *_: None
     may_start: Callable[[bytes], bool] = lambda _: True
     note_interruption: Callable[[], None] | None = None
 
@@ -122,7 +132,7 @@ def _answer_next(notifications: int, handlers: CallHandlers) -> None:
     fcntl.ioctl(notifications, _RECEIVE, request := bytearray(_REQUEST.size))
     key, thread, call, *arguments = _REQUEST.unpack(request)
     answer: int | SlowAnswer = 0
-    with contextlib.suppress(OSError, OverflowError):  # the kernel reports a bad argument itself
+    with contextlib.suppress(OSError, OverflowError, ValueError):  # the kernel reports a bad argument itself
         answer = _judge(handlers, thread, call, arguments, partial(_is_pending, notifications, key))
     if not isinstance(answer, int):  # the other threads of the task must go on meanwhile
         threading.Thread(target=_answer_slowly, args=(os.dup(notifications), key, answer), daemon=True).start()
@@ -170,22 +180,23 @@ def _judge(
         return lambda: 0 if handlers.may_connect(connect) else errno.ECONNREFUSED
     if call in (launcher.FLOCK[machine], launcher.FCNTL[machine]):
         if call == launcher.FLOCK[machine]:
-            kind, waits = _as_int(second) & ~fcntl.LOCK_NB, not second & fcntl.LOCK_NB
+            kind, waits = LockKind(_as_int(second) & ~fcntl.LOCK_NB), not second & fcntl.LOCK_NB
         else:
-            kinds = {fcntl.F_RDLCK: fcntl.LOCK_SH, fcntl.F_WRLCK: fcntl.LOCK_EX}
-            kind = kinds.get(int.from_bytes(_read_memory(thread, third, 2), sys.byteorder), fcntl.LOCK_UN)
+            kinds = {fcntl.F_RDLCK: LockKind.SHARED, fcntl.F_WRLCK: LockKind.EXCLUSIVE}
+            kind = kinds.get(int.from_bytes(_read_memory(thread, third, 2), sys.byteorder), LockKind.RELEASE)
             waits = launcher.LOCK_COMMANDS[_as_int(second)]
         path = _locate_descriptor(thread, first).removesuffix(b" (deleted)")
         return handlers.note_lock(LockCall(thread, _as_int(first), path, kind, waits, is_pending)) or 0
     if place := launcher.ACCESSES[machine].get(call):
-        path = _read_path(thread, first if place > 1 else _AT_FDCWD, arguments[place - 1])
-        return 0 if handlers.may_write(path) else errno.EACCES
+        return 0 if handlers.may_write(_read_path_before(thread, arguments, place)) else errno.EACCES
     if call == launcher.MMAP[machine]:
         return 0 if handlers.may_map(_locate_descriptor(thread, fifth)) else errno.EACCES
     if call == launcher.EXECVE[machine]:
         return 0 if handlers.may_start(_read_path(thread, _AT_FDCWD, first)) else errno.EPERM
     if place := launcher.OPENS[machine].get(call):
-        handlers.note_append(_read_path(thread, first if place > 1 else _AT_FDCWD, arguments[place - 1]))
+        handlers.note_open(_read_path_before(thread, arguments, place), arguments[place])
+    elif place := launcher.MKDIRS[machine].get(call):
+        handlers.note_folder(_read_path_before(thread, arguments, place), thread)
     elif call in plain_moves:
         handlers.note_move(_read_path(thread, _AT_FDCWD, first), _read_path(thread, _AT_FDCWD, second))
     elif call in relative_moves:
@@ -234,6 +245,11 @@ def _read_path(thread: int, folder: int, address: int) -> bytes:
     """Return the absolute path that a thread means by a string in its memory and a folder descriptor."""
     path = _read_memory(thread, address, _PATH_BYTES_MAX).partition(b"\0")[0]
     return path if path.startswith(b"/") else os.path.join(_locate_descriptor(thread, folder), path)
+
+
+def _read_path_before(thread: int, arguments: Sequence[int], place: int) -> bytes:
+    """The same for the path that precedes an argument. The `at` variant of a call begins with the folder."""
+    return _read_path(thread, arguments[0] if place > 1 else _AT_FDCWD, arguments[place - 1])
 
 
 def _locate_descriptor(thread: int, descriptor: int) -> bytes:

@@ -63,8 +63,10 @@ LOCK_COMMANDS = {6: False, 7: True, 37: False, 38: True}
 """F_SETLK, F_SETLKW and their variants for open file descriptions, each with whether it waits."""
 OPENS = {"x86_64": {2: 1, 257: 2}, "aarch64": {56: 2}}
 """The numbers of `open` and `openat`, each with the place of its flags among the arguments."""
+MKDIRS = {"x86_64": {83: 1, 258: 2}, "aarch64": {34: 2}}
+"""The same for `mkdir` and `mkdirat`, and their modes."""
 EXECVE = {"x86_64": 59, "aarch64": 221}
-CONNECTIONS, CHANGES, APPENDS, PROGRAMS, TRACES = 1, 2, 4, 8, 16
+CONNECTIONS, CHANGES, CREATIONS, PROGRAMS, TRACES = 1, 2, 4, 8, 16
 """The kinds of calls that can be intercepted; see `_build_filter`."""
 MMAP = {"x86_64": 9, "aarch64": 222}
 _PROT_WRITE, _MAP_SHARED, _MAP_ANONYMOUS = 2, 1, 0x20
@@ -347,7 +349,8 @@ def _build_filter(machine: str, kinds: int) -> list[tuple[int, int, int, int]]:
     """Build a BPF program that selects the calls which wait for the server.
 
     `CONNECTIONS` come with the calls that take locks. `CHANGES` are those that move a file, map it for writing, or ask
-    whether it is writable. `APPENDS` open a file for that, `PROGRAMS` start one, and `TRACES` begin to trace a process.
+    whether it is writable. `CREATIONS` make a folder, or open a file exclusively or to append. `PROGRAMS` start one,
+    and `TRACES` begin to trace a process.
 
     A step is an operation, the steps to skip if its test holds, those to skip otherwise, and an operand.
     """
@@ -360,6 +363,7 @@ def _build_filter(machine: str, kinds: int) -> list[tuple[int, int, int, int]]:
     always = {
         CONNECTIONS: (CONNECT[machine], FLOCK[machine]),
         CHANGES: (*plain_moves, *relative_moves),
+        CREATIONS: tuple(MKDIRS[machine]),
         PROGRAMS: (EXECVE[machine],),
     }
     for number in (number for kind, numbers in always.items() if kinds & kind for number in numbers):
@@ -367,8 +371,9 @@ def _build_filter(machine: str, kinds: int) -> list[tuple[int, int, int, int]]:
     if kinds & CONNECTIONS:
         steps += [(compare, 0, 2 * len(LOCK_COMMANDS) + 2, FCNTL[machine]), (load, 0, 0, first_argument_at + 8)]
         steps += [*(step for command in LOCK_COMMANDS for step in ((compare, 0, 1, command), notify)), allow]
-    for number, place in OPENS[machine].items() if kinds & APPENDS else ():
-        steps += [(compare, 0, 4, number), (load, 0, 0, first_argument_at + 8 * place), (test_bits, 0, 1, os.O_APPEND)]
+    noted_flags = os.O_APPEND | os.O_EXCL
+    for number, place in OPENS[machine].items() if kinds & CREATIONS else ():
+        steps += [(compare, 0, 4, number), (load, 0, 0, first_argument_at + 8 * place), (test_bits, 0, 1, noted_flags)]
         steps += [notify, allow]
     for number, place in ACCESSES[machine].items() if changes else ():
         steps += [(compare, 0, 4, number), (load, 0, 0, first_argument_at + 8 * place), (test_bits, 0, 1, os.W_OK)]

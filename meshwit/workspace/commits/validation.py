@@ -22,7 +22,7 @@ from typing import NamedTuple
 import msgspec
 
 from meshwit.attempts.causes import Discard, DiscardReason
-from meshwit.attempts.verdicts import Verdict, judge
+from meshwit.attempts.verdicts import AttemptVerdict, judge
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, CopyFindings, Entries, EntryKind, PathEntry
 from meshwit.workspace.observations import KnownUses, TaskObservations, ViewFault
 from meshwit.workspace.path_kinds import PathKinds, is_setting
@@ -191,7 +191,7 @@ def check_findings(attempt: Attempt) -> Discard | None:
     if findings.special:
         return Discard(DiscardReason.SPECIAL, findings.special)
     doubt = _find_doubt(attempt)
-    return None if judge(doubt, has_connected=attempt.has_connected) is Verdict.COUNTS else doubt
+    return None if judge(doubt, has_connected=attempt.has_connected) is AttemptVerdict.COUNTS else doubt
 
 
 def _find_doubt(attempt: Attempt) -> Discard | None:

@@ -9,7 +9,6 @@ import itertools
 import os
 import shutil
 import stat
-import threading
 import time
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
@@ -57,8 +56,6 @@ from meshwit.workspace.entries import (
 from meshwit.workspace.interrupted_runs import make_private_folder
 from meshwit.workspace.paths import display_path, fold_name, join_inside, list_upwards, locate, remove_tree, status_of
 
-IDLE_S: Final = 10.0
-"""An unused copy is deleted after this time."""
 EAGER_BYTES: Final = 32_000_000
 """On the caller's device, unnamed files up to this total are copied at once, as some programs cannot wait for one."""
 COPIED_BYTES_MAX: Final = 10**9
@@ -73,7 +70,7 @@ class CopyProgress(NamedTuple):
     """What a run that goes on has done to its copy.
 
     Attributes:
-        has_missed: it has used something that the copy lacks.
+        has_missed: it has used something that the copy lacks, or made a hard link.
         updated: the files that it has read and changed.
         unchanged: the paths that are as they were laid out.
     """
@@ -350,6 +347,7 @@ class Workspace:
         updated, unchanged = [], set()
         for path, laid in self._placed.copy().items():
             status = status_of(self._locations.locate(path))
+            has_missed |= bool(status and stat.S_ISREG(status.st_mode) and status.st_nlink > 1)
             if status and stamp_of(status) == laid.stamp and not self._is_used_decoy(path, laid):
                 unchanged.add(path)
             elif laid.entry.kind is EntryKind.OMITTED:
@@ -782,41 +780,3 @@ def _copy_bytes(original: BinaryIO, copy: BinaryIO, size: int, deadline: float) 
     while size > 0 and time.monotonic() < deadline and (chunk := original.read(min(size, _CHUNK_BYTES))):
         size -= copy.write(chunk)
     return b"" if size <= 0 else None
-
-
-class KeptWorkspace:
-    """Keeps one workspace while runs follow each other."""
-
-    def __init__(self) -> None:
-        self._lock = threading.RLock()
-        self._workspace: Workspace | None = None
-        self._used_at = 0.0
-
-    @contextlib.contextmanager
-    def use(self, parent: Path, store: BlobSource) -> Iterator[Workspace]:
-        """The workspace for one run. An error discards it."""
-        with self._lock:
-            if self._workspace is None or not self._workspace.is_reusable:
-                self.discard()
-                self._workspace = Workspace(parent, store)
-                threading.Thread(target=self._expire, args=(self._workspace,), daemon=True).start()
-            try:
-                yield self._workspace
-            except BaseException:
-                self.discard()
-                raise
-            finally:
-                self._used_at = time.monotonic()
-
-    def discard(self) -> None:
-        """Delete the workspace."""
-        if self._workspace is not None:
-            self._workspace.close()
-            self._workspace = None
-
-    def _expire(self, workspace: Workspace) -> None:
-        while self._workspace is workspace:
-            time.sleep(IDLE_S / 4)
-            with self._lock:
-                if time.monotonic() - self._used_at > IDLE_S:
-                    self.discard()

@@ -4,7 +4,6 @@ A task keeps the state that it first found, as long as that works. If it waits f
 that is gone, it catches up with all of the caller's files. Validation then decides whether the difference matters.
 """
 
-import contextlib
 import os
 import re
 import stat
@@ -17,7 +16,13 @@ from typing import TYPE_CHECKING, Final
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system import known_tools
-from meshwit.system.known_entries import KnownTools, name_tool
+from meshwit.system.mounting.calling_programs import (
+    is_call_of,
+    name_program,
+    needs_new_folder,
+    read_arguments,
+    read_command_name,
+)
 from meshwit.workspace.file_view.held_contents import HeldContents
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
 from meshwit.workspace.observations import (
@@ -185,7 +190,7 @@ class TaskRecord:
         """Note that a thread has found a name absent. Only the first one matters; see `note_creation`."""
         if path not in self._absences:
             # A shell becomes its last command, so the thread alone does not identify the program.
-            self._absences[path] = thread, _read_command_name(thread)
+            self._absences[path] = thread, read_command_name(thread)
 
     def note_locker(self) -> None:
         """Note that the task starts a tool which takes a lock."""
@@ -263,7 +268,7 @@ class TaskRecord:
         return (listing := self.observed.listings.get(folder)) is not None and listing.use is ListingUse.WHOLE
 
     def _classify_listing(self, path: bytes, thread: int) -> ListingUse:
-        names = _name_program(thread)
+        names = name_program(thread)
         if any(map(known_tools.FOLDER_WALKERS.matches, names)):
             return ListingUse.WHOLE
         if any(map(known_tools.SHELLS.matches, names)):
@@ -276,7 +281,7 @@ class TaskRecord:
         return ListingUse.SEARCH
 
     def _has_modules(self, path: bytes, thread: int) -> bool:
-        return (path == self.observed.folder and bool(_WITHOUT_SCRIPT.match(_read_arguments(thread)))) or any(
+        return (path == self.observed.folder and bool(_WITHOUT_SCRIPT.match(read_arguments(thread)))) or any(
             seen.endswith(b".py") and os.path.dirname(seen) == path for seen in reversed(self.observed.paths)
         )
 
@@ -292,13 +297,10 @@ class TaskRecord:
         if stat.S_ISDIR(mode):
             self.lookups_before_mkdir[path] = self._lookups[path]
             # Some versions of `mkdir -p` test each folder first. Only a test by another program can have mattered.
-            is_untested = self._absences.get(path) in (None, (thread, _read_command_name(thread)))
-            if is_untested and _is_call_of(known_tools.FOLDER_MAKERS, thread):
+            is_untested = self._absences.get(path) in (None, (thread, read_command_name(thread)))
+            if is_untested and is_call_of(known_tools.FOLDER_MAKERS, thread):
                 self.observed.shared_folders.append(path)
-            # Any other program may have gone on if the folder had existed; see `ConnectionClaim.folders`.
-            elif any(map(known_tools.FOLDER_MAKERS.matches, _name_program(thread))) and not _is_call_of(
-                known_tools.FOLDER_MAKERS, thread
-            ):
+            elif needs_new_folder(thread):
                 self.exclusive_names.add(path)
 
     def note_append_to_empty(self, path: bytes, status: FileStatus | None, thread: int) -> None:
@@ -307,7 +309,7 @@ class TaskRecord:
         A program may ask the open file for its size, and begin with a header. A shell and `tee` do not.
         """
         rows = known_tools.SHELLS, known_tools.BLIND_APPENDERS
-        if not any(row.matches(name) for name in _name_program(thread) for row in rows):
+        if not any(row.matches(name) for name in name_program(thread) for row in rows):
             self.depend(path, status, Dependence.EMPTINESS)
 
     def fail(self, fault: ViewFault) -> None:
@@ -319,29 +321,4 @@ class TaskRecord:
 
 def stays_on_one_disk(thread: int) -> bool:
     """Whether a thread's program does not enter other mounts when it walks through folders."""
-    return _is_call_of(known_tools.ONE_DISK_WALKERS, thread)
-
-
-def _name_program(thread: int) -> list[bytes]:
-    """Return the names of a thread's command and of its binary. They differ for scripts and for BusyBox."""
-    names = [_read_command_name(thread)]
-    with contextlib.suppress(OSError):
-        names.append(os.path.basename(os.readlink(b"/proc/%d/exe" % thread)))
-    return list(map(name_tool, filter(None, names)))
-
-
-def _read_command_name(thread: int) -> bytes:
-    with contextlib.suppress(OSError), open(f"/proc/{thread}/comm", "rb", buffering=0) as file:
-        return file.read(64).strip()
-    return b""
-
-
-def _is_call_of(tools: KnownTools, thread: int) -> bool:
-    names = filter(tools.matches, _name_program(thread))
-    return any(tools.matches_call(name, _read_arguments(thread).split(b"\0")) for name in names)
-
-
-def _read_arguments(thread: int) -> bytes:
-    with contextlib.suppress(OSError), open(f"/proc/{thread}/cmdline", "rb", buffering=0) as file:
-        return file.read()
-    return b""
+    return is_call_of(known_tools.ONE_DISK_WALKERS, thread)

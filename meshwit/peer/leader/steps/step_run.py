@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.attempts.causes import UNCHECKED_FAILURE
-from meshwit.attempts.verdicts import Verdict, judge
+from meshwit.attempts.verdicts import AttemptVerdict, judge
 from meshwit.bench.cores import ALL_CORES
 from meshwit.blob import Blob
 from meshwit.lang import compiled_script as ir
@@ -374,7 +374,10 @@ class StepRun:
         withheld: list[int] = []
         for number in filter(faults.__contains__, fresh):
             fault = faults[number]
-            if judge(fault.discard or UNCHECKED_FAILURE, has_connected=fault.has_connected) is not Verdict.REPEATS:
+            if (
+                judge(fault.discard or UNCHECKED_FAILURE, has_connected=fault.has_connected)
+                is not AttemptVerdict.REPEATS
+            ):
                 # Only the retries that the user has asked for repeat it.
                 is_retried = fault.kind != RUN_FAILED and self._retries.again(number, fault)
                 (retried if is_retried else final).append(number)

@@ -15,7 +15,6 @@ Tasks that only read a database thus work side by side.
 
 import contextlib
 import errno
-import fcntl
 import os
 import sys
 import threading
@@ -30,7 +29,7 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.system.connections import list_family
 from meshwit.system.mounting import launcher
 from meshwit.system.mounting.file_locks import OpenFiles, list_open_files
-from meshwit.system.mounting.intercepted_calls import LockCall, SlowAnswer
+from meshwit.system.mounting.intercepted_calls import LockCall, LockKind, SlowAnswer
 from meshwit.workspace.file_view.connections.route import CallerRoute
 from meshwit.workspace.file_view.connections.syncs import TaskSyncs
 from meshwit.workspace.file_view.queries import ViewFaultError
@@ -100,12 +99,12 @@ class RealLocks:
         """See `CallHandlers.note_lock`. It never waits."""
         path = name_database(call.path)
         if self.route is None:
-            if call.kind == fcntl.LOCK_EX:
+            if call.kind is LockKind.EXCLUSIVE:
                 self._exclusive.add(path)
             return None
         if (file := self._files.get(path)) is not None:
             file.takers.pop(call.thread, None)
-        if call.kind == fcntl.LOCK_UN:
+        if call.kind is LockKind.RELEASE:
             self._has_call.set()
             return None
         return partial(self._answer, call, path)
@@ -186,7 +185,7 @@ class RealLocks:
             return errno.ENOLCK
 
     def _take(self, route: CallerRoute, call: LockCall, path: bytes, file: _LockedFile) -> int:
-        is_exclusive = call.kind == fcntl.LOCK_EX
+        is_exclusive = call.kind is LockKind.EXCLUSIVE
         if is_exclusive:
             file.shared_left = UPGRADES_EXPECTED
         if (file.is_held and not file.is_outdated) or not (is_exclusive or self._may_upgrade(call, file)):

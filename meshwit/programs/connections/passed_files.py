@@ -12,7 +12,7 @@ from meshwit.workspace.copies.folder_copy import Workspace
 from meshwit.workspace.entries import Entries, EntryKind, open_content
 
 
-class WrittenFiles:
+class FilesToPass:
     """Create it when the run has ended, and before its changes are taken out of the copy."""
 
     def __init__(self, workspace: Workspace) -> None:

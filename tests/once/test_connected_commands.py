@@ -76,8 +76,9 @@ def test_absolute_paths_cause_no_second_run(make_shell, server, tool):
         "flock count.txt sh next.sh",
         "curl -s $URL/counter > /dev/null; flock lock sh next.sh",
         "until (set -C; : > lock) 2> /dev/null; do sleep 0.1; done; sh next.sh; rm lock; :",
+        "until mkdir lock 2> /dev/null; do sleep 0.1; done; sh next.sh; rmdir lock; :",
     ],
-    ids=["new file", "old file", "after connecting", "exclusive creation"],
+    ids=["new file", "old file", "after connecting", "exclusive creation", "folder"],
 )
 def test_a_lock_excludes_other_runs(shell, server, command):
     (shell.folder / "next.sh").write_text(NEXT)
