@@ -22,8 +22,8 @@ def sent_messages(
             ME,
             lambda peer, message: said.append((peer, message)),
             SimpleNamespace(host=SimpleNamespace(jobs=lambda: works_for), received=received),
-            leader_service=None,
-            replication=SimpleNamespace(term=terms.get, linked=lambda _peer: None),
+            leader_service=SimpleNamespace(reports=SimpleNamespace()),
+            replication=SimpleNamespace(term=terms.get, linked=lambda _peer: None, await_connectable=None),
             followers=None,
             wall=lambda: 0.0,
         )

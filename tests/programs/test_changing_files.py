@@ -77,7 +77,7 @@ def test_appends_do_not_conflict(log, lines):
             mirror.need(b"log")
         mirror.append_to(b"log")
         append(copy, b"own\n")
-        mirror.finish(commit=True)
+        mirror.finish(None, commit=True)
         expected += b"other\nown\n"
         assert log.read_bytes() == expected
 
@@ -112,7 +112,7 @@ def test_listing_spares_open_files_and_hides_staged_ones(log):
         mirror.fetch(Describe(listed=[b"."]))
         file.write(b"own\n")
     assert os.listdir(copy.parent) == ["log"]
-    mirror.finish(commit=True)
+    mirror.finish(None, commit=True)
     assert log.read_bytes() == b"old\nother\nown\n"
 
 

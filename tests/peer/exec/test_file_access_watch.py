@@ -11,14 +11,15 @@ pytestmark = pytest.mark.processes
 WATCHED = """
 import sys
 from pathlib import Path
-from meshwit.pycall.worker.file_guard import ForeignFileError, ForeignFiles
+from meshwit.attempts.causes import DiscardError
+from meshwit.pycall.worker.file_guard import ForeignFiles
 
 folder = Path(sys.argv[1])
 exists = ForeignFiles(folder / "work", [], folder / "modules").checked(Path.exists)
 assert exists(folder)
 try:
     exists(Path.home() / "tariff.txt")
-except ForeignFileError as error:
+except DiscardError as error:
     print(error)
 """
 
@@ -58,7 +59,8 @@ def test_a_finalizer_can_open_files_while_python_ends(tmp_path):
 ASKED = """
 import glob, os, pickle, sys, tempfile
 from pathlib import Path
-from meshwit.pycall.worker.file_guard import ForeignFileError, ForeignFiles
+from meshwit.attempts.causes import DiscardError
+from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.files.unpacked_modules import ABOVE
 
 scratch = Path(sys.argv[1])
@@ -67,7 +69,7 @@ os.chdir(scratch / "work" / ABOVE)
 watch = ForeignFiles(Path.cwd(), [scratch, Path("/projects/gas/.venv")], scratch / "modules")
 try:
     watch.checked(lambda text: (pickle.dumps(eval(text, {**globals(), "use": __import__})),))(sys.argv[2])
-except ForeignFileError:
+except DiscardError:
     print("at home")
 """
 

@@ -489,8 +489,8 @@ def test_a_stalled_run_starts_again_in_an_idle_slot_and_its_first_outcome_is_voi
     led.runs("here")
     led.apply(led.leader.stalled(1, far.id, item, Stall(waited_s, True, 0.2), 1.0))
     assert led.leader.is_recalled(1, far.id, item) and item in led.held["here"]
-    assert led.leader.take_recalled(1, far.id, [item]) == {item}
-    assert not led.leader.take_recalled(1, far.id, [item])
+    assert led.leader.take_void(1, far.id, [item], {}) == {item}
+    assert not led.leader.take_void(1, far.id, [item], {})
     led.runs("here")
     assert led.outcomes == {0: 2, 1: 4}
 
