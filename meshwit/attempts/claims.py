@@ -36,7 +36,7 @@ class ClaimKind(enum.IntEnum):
     CONNECTED = 4
     """It has connected before, and has more to report."""
     LOCKING = 5
-    """It has connected before, and is about to lock a file in its copy. The lock lasts until the attempt ends."""
+    """It cannot be stopped any more, and needs the `shared` files to itself until it ends."""
     PASSING = 6
     """It has ended, and passes the files that it has written to the next attempts that lock one."""
 

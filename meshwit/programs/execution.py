@@ -201,7 +201,8 @@ class _Execution:
         def enter_fence() -> None:
             self._is_fenced = may_fence and _fence.enter(request.job, host.scratch, self._environment)
 
-        if is_privileged or SYSTEM.name != "linux" or not _copy_guard.can_intercept():
+        # The guard may have to stop a run, and start it again.
+        if is_privileged or request.is_final or SYSTEM.name != "linux" or not _copy_guard.can_intercept():
             start = partial(run, on_start, confine=enter_fence if may_fence else None)
             return program.run_unguarded(start, may_hide=is_privileged)
 

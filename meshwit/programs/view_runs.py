@@ -380,7 +380,7 @@ def _route_connections(program: RunningProgram, job: _Job, link: PeerLink | None
         route: CallerRoute = LocalRoute(store, job.caller.folder, job.caller.roots or NO_ROOTS)
     else:
         route = CallerRoute(link, store, os.getpid(), is_remote=job.caller.device != _HOME)
-    route.journal, route.title, route.accepts_stale = request.journal or request.job, request.title, request.is_final
+    route.journal, route.title, route.is_final = request.journal or request.job, request.title, request.is_final
     route.claim_directly = program.claims.send
     return route
 

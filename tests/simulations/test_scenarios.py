@@ -50,6 +50,7 @@ SHORT = {
 def test_each_scenario_has_a_short_version():
     takeovers = TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, TAKEOVER_SPLITS
     jobs = {each.name for each in (*takeovers, *JOB_COSTS, FAIR_SHARES, WORKER_SEARCH, PLACEMENT)}
+    jobs |= {"connected-splits", "connected-faults"}  # see test_connected_jobs.py
     assert set(SHORT) | set(DIRECTORY) | {each.name for each in SCHEDULING} | jobs == set(SCENARIOS)
 
 

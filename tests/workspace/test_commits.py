@@ -161,7 +161,7 @@ def test_a_function_renames_a_file_to_another_case(exfat, tmp_path, names):
     mirror = FolderMirror(workspace, store, SimpleNamespace(ask=served.answer))
     mirror.fetch(Describe(named=[old.encode()]))
     (workspace.folder / old).rename(workspace.folder / new)
-    mirror.finish(commit=True)
+    mirror.finish(None, commit=True)
     assert {name: data for name, data in read_tree(exfat).items() if data} == {names[1]: b"photo"}
 
 

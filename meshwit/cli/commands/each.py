@@ -169,7 +169,7 @@ def each(
     cache: Annotated[bool, Option("--cache", help="Restore a run's result if nothing it read has changed.")] = False,
     cache_by: CacheBy = None,
     no_repeat: Annotated[
-        bool, Option("--no-repeat", help="Fail a run instead of repeating it: for commands with side effects.")
+        bool, Option("--no-repeat", help="Fail a run instead of repeating it, even if it has not connected.")
     ] = False,
     duplicates: Annotated[bool, Option("--duplicates", help="Let a slow run start again on a faster device.")] = False,
     here: Annotated[bool, Option("--here", help="Use only this device, without a peer.")] = False,

@@ -34,7 +34,7 @@ def execute(
     ] = None,
     live: LiveOption = None,
     no_repeat: Annotated[
-        bool, Option("--no-repeat", help="Fail instead of repeating the command: for those with side effects.")
+        bool, Option("--no-repeat", help="Fail instead of repeating the command, even if it has not connected.")
     ] = False,
     group: Annotated[
         bool, Option("--group", help="Print the output at the end, so that a repeat cannot contradict it.")

@@ -175,10 +175,8 @@ class RepeatPolicy:
             self._end_revision(course)
         if discard.reason is DiscardReason.SHARED:
             self._share_files(discard)
-        # Such a run has been stopped for the sake of its job, and before it had any effect.
-        if self.start.shares_files > course.shares_files and (
-            self.allows_repeats or discard.reason is DiscardReason.SHARED
-        ):
+        has_not_started = discard.reason is DiscardReason.SHARED and attempt.observations is None
+        if self.start.shares_files > course.shares_files and (self.allows_repeats or has_not_started):
             return self.update(self._catch_up(course))
         if (repeat := self._change_course(course, discard, attempt, device)) is None:
             return None

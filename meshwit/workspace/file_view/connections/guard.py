@@ -93,11 +93,12 @@ class ConnectionGuard:
         shorten = self._layer.record.observed.shorten
         shared = sorted({*locked, *found.shared})[:PATHS_MAX]
         self._folders = set(found.folders[:PATHS_MAX])
-        route.claim(ConnectionClaim(shared=list(map(shorten, shared)), folders=list(map(shorten, self._folders))))
+        kind = ClaimKind.LOCKING if route.is_final else ClaimKind.PRIVATE
+        route.claim(ConnectionClaim(kind, list(map(shorten, shared)), list(map(shorten, self._folders))))
         # The claim may have waited for other tasks, so the files are compared only now.
         if shared:
             self.locks.make_real(route, locked, found.shared)
-        elif not route.accepts_stale:
+        elif not route.is_final:
             self._syncs.check(route)
         with self._view_lock:
             record = self._layer.record

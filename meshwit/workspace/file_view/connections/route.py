@@ -36,14 +36,14 @@ class CallerRoute:
 
     Attributes:
         journal, title: see `CommitChanges`.
-        accepts_stale: the task cannot be repeated, so its reads are not checked.
+        is_final: the task cannot be repeated, so the check waits for other tasks instead of stopping it.
         claim_directly: takes the place of the peer for claims.
         before_commit: applies what earlier tasks of the process have left to be applied.
     """
 
     def __init__(self, link: PeerLink | None, store: BlobSource, process: int, *, is_remote: bool) -> None:
         self.store = store
-        self.journal, self.title, self.accepts_stale = "", "", False
+        self.journal, self.title, self.is_final = "", "", False
         self.claim_directly: ClaimConnection | None = None
         self.before_commit: Callable[[], None] = lambda: None
         self._access, self._process, self._is_remote = link.access if link else None, process, is_remote
