@@ -109,6 +109,7 @@ class SharedFiles:
         self.cause: Discard | None = None
         self._reporters: dict[bytes, Hashable] = {}
         self._connected: dict[Hashable, set[bytes]] = {}
+        self._awaited: dict[Hashable, list[bytes]] = {}
         self._passed: PassedFiles = {}
 
     def admit(self, attempt: Hashable, item: Hashable, claim: ConnectionClaim, *, has_home: bool) -> ClaimAnswer | None:
@@ -126,13 +127,14 @@ class SharedFiles:
             has_room = len(passed) <= PATHS_MAX and sum(map(len, passed.values())) <= PASSED_BYTES_MAX
             self._passed = passed if has_room else claim.files
             return GRANTED
+        self._awaited.pop(attempt, None)
         in_use = self._note_shared(attempt, item, claim.shared)
         if claim.has_sqlite and has_home:
             self.cause = self.cause or _MAY_CHANGE_DATABASE
         if claim.kind is ClaimKind.PRIVATE and self.cause and (has_home or claim.may_be_stale):
             return ClaimAnswer(self.cause)
-        # Nobody waits for an attempt that has reported nothing, so this cannot deadlock.
-        if in_use and claim.kind is not ClaimKind.CONNECTED and not self._connected.get(attempt):
+        if in_use and claim.kind is not ClaimKind.CONNECTED and not self._would_deadlock(attempt, claim.shared):
+            self._awaited[attempt] = claim.shared
             return None
         self._connected.setdefault(attempt, set()).update(claim.shared, claim.folders)
         if in_use:
@@ -150,12 +152,27 @@ class SharedFiles:
             self.note_conflict(contested[0])
         return in_use
 
+    def _would_deadlock(self, attempt: Hashable, wanted: list[bytes]) -> bool:
+        """Whether the holders of these paths wait for an attempt, directly or through others."""
+        blockers = [
+            other for other, paths in self._connected.items() if other != attempt and paths.intersection(wanted)
+        ]
+        for blocker in blockers:  # it grows
+            awaited = self._awaited.get(blocker, ())
+            blockers += [
+                other
+                for other, paths in self._connected.items()
+                if other not in blockers and paths.intersection(awaited)
+            ]
+        return attempt in blockers
+
     def note_conflict(self, path: bytes) -> None:
         """Note that tasks coordinate through this file, or that a connected one has failed over it."""
         self.cause = self.cause or describe_sharing(path)
 
     def end(self, attempt: Hashable) -> bool:
         """Note the end of an attempt, and return whether others may have been waiting for it."""
+        self._awaited.pop(attempt, None)
         return self._connected.pop(attempt, None) is not None
 
 

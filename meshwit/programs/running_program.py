@@ -13,9 +13,10 @@ import msgspec
 
 from meshwit.attempts.claims import ConnectionClaim
 from meshwit.files.live_output import announce_output
+from meshwit.named_paths.network_tools import starts_network_tool
 from meshwit.programs.attached_streams import AttachedStreams
 from meshwit.programs.connections.run_claims import RunClaims
-from meshwit.programs.connections.socket_watch import names_network_tool, watching_sockets
+from meshwit.programs.connections.socket_watch import watching_sockets
 from meshwit.programs.input_pipe import InputPipe
 from meshwit.programs.messages import RunReply, RunRequest
 from meshwit.programs.portability.program_words import replace_programs
@@ -141,7 +142,7 @@ class RunningProgram:
             may_hide: its sockets may not be visible, since it gains privileges.
         """
         request = self.request
-        if may_hide or names_network_tool(request.command):
+        if may_hide or starts_network_tool(os.fsdecode(request.command)):
             claim = ConnectionClaim(may_be_stale=not request.takes_turn)
             return RunReply(device=self.host.name, proof=self.proof) if self.claims.connect(claim).refusal else start()
         with watching_sockets(self.claims):

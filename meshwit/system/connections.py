@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM, known_tools
-from meshwit.system.known_entries import name_tool
 
 if TYPE_CHECKING:
     import psutil
@@ -64,9 +63,9 @@ class Server(NamedTuple):
         return is_listed or any((path + b"/").startswith(folder + b"/") for folder in folders)
 
 
-def is_network_tool(word: str | bytes) -> bool:
-    """Whether a word of a command names one of the table's network tools."""
-    return known_tools.NETWORK_TOOLS.matches(name_tool(os.fsencode(word).replace(b"\\", b"/").removesuffix(b".exe")))
+def choose_pause(running_s: float) -> float:
+    """Return the seconds until the next look at a task's sockets. One takes milliseconds, so they become rarer."""
+    return min(0.05 + running_s / 5, 0.5)
 
 
 def list_family(pid: int) -> list[int]:

@@ -1,5 +1,7 @@
 """The core that decides about attempts, and what the policy learns from it."""
 
+import graphlib
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -7,6 +9,7 @@ from hypothesis import strategies as st
 from meshwit.attempts.causes import UNCHECKED_FAILURE, Discard, DiscardReason
 from meshwit.attempts.claims import GRANTED, ClaimKind, ConnectionClaim, SharedFiles
 from meshwit.attempts.verdicts import AttemptVerdict, judge
+from meshwit.named_paths.network_tools import starts_network_tool
 from meshwit.workspace.commits.rerun_placement import FIRST_COURSE, RepeatPolicy, RunPlace
 from meshwit.workspace.commits.validation import Attempt
 
@@ -55,20 +58,43 @@ def test_the_next_holder_of_a_lock_gets_what_the_last_has_written():
     st.lists(st.tuples(st.integers(0, 3), st.sets(st.sampled_from([b"a", b"b", b"c"])), st.booleans())), st.booleans()
 )
 def test_no_two_attempts_hold_one_file_and_some_attempt_can_always_go_on(events, has_home):
-    files, held, waiting = SharedFiles(), {}, set()
+    files, held, waiting = SharedFiles(), {}, {}
     for attempt, paths, ends in events:
+        paths = waiting.pop(attempt, paths)
         kind = ClaimKind.LOCKING if attempt in held else ClaimKind.PRIVATE
         answer = files.admit(attempt, attempt, ConnectionClaim(kind, sorted(paths)), has_home=has_home)
-        waiting.discard(attempt)
         if answer is None:
-            waiting.add(attempt)
-            assert any(paths & theirs for other, theirs in held.items() if other not in waiting)
+            waiting[attempt] = paths
         elif answer.refusal is None:
             assert not any(paths & theirs for other, theirs in held.items() if other != attempt)
             held[attempt] = held.get(attempt, set()) | paths
         if answer is not None and (ends or answer.refusal):
             files.end(attempt)
             held.pop(attempt, None)
+        blockers = {one: {other for other in held if other != one and held[other] & waiting[one]} for one in waiting}
+        graphlib.TopologicalSorter(blockers).prepare()  # it raises for a cycle
+
+
+def test_an_attempt_with_files_of_its_own_waits_for_a_lock():
+    files, locking = SharedFiles(), ConnectionClaim(ClaimKind.LOCKING, [b"lock"])
+    for attempt in (1, 2):
+        files.admit(attempt, attempt, ConnectionClaim(shared=[b"own%d" % attempt], folders=[b"out"]), has_home=True)
+    assert files.admit(1, 1, locking, has_home=True) == GRANTED
+    assert files.admit(2, 2, locking, has_home=True) is None
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        ("curl -d @a.txt $URL", True),
+        ("gzip a && timeout 9 /usr/bin/scp a.gz host:", True),
+        ("sh -c 'cat a | ssh host wc'", True),
+        ("grep -c curl a.log", False),
+        ('grep "ssh login" logs/http', False),
+    ],
+)
+def test_a_network_tool_counts_only_as_a_program(command, expected):
+    assert starts_network_tool(command) == expected
 
 
 @pytest.mark.parametrize(("has_home", "place"), [(True, RunPlace.IN_PLACE), (False, RunPlace.ALONE)])

@@ -36,6 +36,8 @@ class _JobClaims:
         self.files = SharedFiles()
         self.batches: dict[_AttemptId, int] = {}
         """Those of the connected private attempts."""
+        self.undecided: set[_AttemptId] = set()
+        """The attempts whose claims the scheduler may not have yet."""
         self.has_changed = asyncio.Event()
 
     def end(self, attempt: _AttemptId) -> None:
@@ -98,13 +100,23 @@ class ClaimService:
         if request.item is None or claim.kind is ClaimKind.PORT:
             return GRANTED
         attempt, claims = _AttemptId(step, peer, request.item), self._find_claims(job)
+        claims.undecided.add(attempt)
+        try:
+            return await self._grant(job, claims, attempt, request, has_home=has_home)
+        finally:
+            claims.undecided.discard(attempt)
+
+    async def _grant(
+        self, job: RunningJob, claims: _JobClaims, attempt: _AttemptId, request: ClaimRequest, *, has_home: bool
+    ) -> ClaimAnswer:
         if (answer := await self._admit(job, claims, attempt, request, has_home=has_home)).refusal:
             return answer
-        is_first = claim.kind.is_first
+        is_first = request.claim.kind.is_first
         if is_first and job.epoch and self._await_connectable and not await self._await_connectable(job.id):
             return _TOO_LATE
         # A further claim is sent for each connected attempt that a new leader adopts.
-        leaders.perform(job, job.leader.claim(step, peer, request.batch, request.item, self._loop.time()))
+        step, peer, item = attempt
+        self._leaders.perform(job, job.leader.claim(step, peer, request.batch, item, self._loop.time()))
         if not is_first or await self._has_claim(job, attempt, request.batch):
             return answer
         if claims.batches.get(attempt) == request.batch:
@@ -135,7 +147,7 @@ class ClaimService:
     async def _drop_ended(self, claims: _JobClaims) -> None:
         for attempt, batch in list(claims.batches.items()):
             job = self._leaders.job_of_step(attempt.step)
-            if job is None or not await self._has_claim(job, attempt, batch):
+            if job is None or not (attempt in claims.undecided or await self._has_claim(job, attempt, batch)):
                 claims.end(attempt)
 
     async def _has_claim(self, job: RunningJob, attempt: _AttemptId, batch: int) -> bool:

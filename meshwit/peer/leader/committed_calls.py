@@ -44,6 +44,11 @@ class CommittedCalls:
         self._commits.setdefault(step, {})[item] = _Commit(peer, result, is_applied)
         return is_applied.set_result
 
+    async def is_applied(self, step: int, item: int) -> bool:
+        """Whether an earlier attempt at an item has been committed. Its process has then died with the result."""
+        commit = self._commits.get(step, {}).get(item)
+        return commit is not None and await asyncio.shield(commit.is_applied)
+
     def screen(self, peer: PeerId, report: TaskResults, retry: Callable[[], None]) -> bool:
         """Return whether a report can be taken now. If not, `retry` is called once its calls are committed."""
         if not (commits := self._commits.get(report.step)):

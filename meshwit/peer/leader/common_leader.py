@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from meshwit import events
-from meshwit.attempts.causes import OVERTAKEN, Discard, DiscardReason
+from meshwit.attempts.causes import Discard, DiscardReason
 from meshwit.attempts.verdicts import confines_job
 from meshwit.lang.argument_formatting import FRAME_LABELS
 from meshwit.lang.control import Failure
@@ -196,7 +196,8 @@ class Leader(abc.ABC):
         """Return those items of a report whose attempts were recalled or overtaken, so that their outcomes are void."""
         if (running := self._assigned_step(step, peer)) is None:
             return set()
-        found = {item for item, fault in faults.items() if fault.discard == OVERTAKEN and not fault.has_connected}
+        stopped = ((item, fault.discard) for item, fault in faults.items() if not fault.has_connected)
+        found = {item for item, discard in stopped if discard and discard.reason is DiscardReason.OVERTAKEN}
         if claims := running.scheduler.assignments.claims:
             found.update(item for item in items if item in claims and claims[item].owner.peer != peer)
         if recalled := running.recalled.get(peer):

@@ -95,6 +95,7 @@ class HostedStep:
         is_counted: its batches never queue in the pool, since they hold resources or start processes of their own.
         is_privileged: it was prepared with the rights of this device's owner, which another leader must not inherit.
         is_unguarded: see `StepUnguarded`.
+        is_withdrawing: it will be refused, and starts no further batch.
         runs_code: see `TaskSetup`.
         sent: count of results that were numbered since then.
         tasks_per_slot: more than 1 if its tasks share slots.
@@ -113,6 +114,7 @@ class HostedStep:
         "is_privileged",
         "is_satisfied",
         "is_unguarded",
+        "is_withdrawing",
         "leader",
         "missing",
         "number",
@@ -136,7 +138,7 @@ class HostedStep:
         self.before: list[int] = []
         self.queue: deque[WaitingBatch] = deque()
         self.running: dict[int, RunningBatch] = {}
-        self.missing = self.awaits_environment = False
+        self.missing = self.awaits_environment = self.is_withdrawing = False
         self.capacity = TASKS_UNLIMITED
         self.tasks_per_slot = 1
         self.is_counted = self.is_privileged = self.is_unguarded = self.runs_code = False

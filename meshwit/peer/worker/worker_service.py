@@ -631,6 +631,15 @@ class WorkerService:
         limits = msgspec.structs.replace(sandbox.limits, memory_bytes=memory_bytes, time_s=time_s)
         return msgspec.structs.replace(sandbox, limits=limits)
 
+    def _withdraw(self, number: int, reason: str) -> None:
+        """Refuse a step that this device is unfit for, once its connected tasks have ended."""
+        step = self.host.hosted(number)
+        if step is None or not any(batch.connected for batch in step.running.values()):
+            self._refuse(number, reason)
+        else:
+            step.is_withdrawing = True
+            self._loop.call_later(WITHDRAWAL_POLL_S, self._withdraw, number, reason)
+
     def _refuse(self, number: int, reason: str) -> None:
         self._perform(self.host.refuse(number, reason, self._loop.time()))
 
@@ -685,7 +694,7 @@ class WorkerService:
             self.pools.submit(batch, self._on_results, self._on_begun)
         except (ValueError, CodecError, OSError) as reason:  # no pool has the step, or none can be made
             self._forget(effect.number)
-            self._loop.call_soon(self._refuse, effect.step, str(reason))
+            self._loop.call_soon(self._withdraw, effect.step, str(reason))
 
     def _read_pickles(self, effect: do.SubmitBatch) -> Iterator[Buffer]:
         """Yield the first parts of a batch. A large function travels in a buffer or a blob of its own."""
@@ -720,7 +729,7 @@ class WorkerService:
             # A device error, not an item error; other devices may not have it.
             cause = unstartable[0].traceback.strip().rpartition("\n")[2]
             step = self.host.batches.step_number(results.batch_id)
-            self._refuse(step, ": ".join(filter(None, [unstartable[0].message, cause])))
+            self._withdraw(step, ": ".join(filter(None, [unstartable[0].message, cause])))
         elif results.numbers:
             header, buffers = results.encoded or (b"", [])
             outputs, reported = self._early.ended(

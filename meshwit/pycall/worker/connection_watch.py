@@ -7,6 +7,7 @@ connection can be missed.
 
 import contextlib
 import os
+import shlex
 import socket
 import stat
 import sys
@@ -25,11 +26,14 @@ from meshwit.pycall.worker.audit_events import PROGRAM_EVENTS
 from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
+    from meshwit.named_paths import network_tools
     from meshwit.system import connections
 else:
+    network_tools = lazy_module("meshwit.named_paths.network_tools")
     connections = lazy_module("meshwit.system.connections")
 
-POLL_S: Final = 0.1
+_STARTING_S: Final = 1.0
+"""A child process exists at the latest this long after its audit event."""
 _GAP_MAX: Final = 32
 """A new descriptor gets the lowest free number, so there is hardly one beyond this many unused numbers."""
 _WATCHED: Final = PROGRAM_EVENTS | {"socket.connect", "os.fork"}
@@ -57,7 +61,10 @@ class ConnectionWatch:
         self._checked_ports: set[int] = set()
         self._connected: set[_SocketId] = set()
         self._examined = set(_list_sockets())
+        self._own_paths: set[str] = set()
+        """Those of the Unix sockets that this process or its children listen on. A data loader connects very often."""
         self._has_begun = threading.Event()
+        self._began = self._started_child = 0.0
         sys.addaudithook(self._audit)
         threading.Thread(target=self._poll, name="meshwit-connections", daemon=True).start()
 
@@ -82,6 +89,7 @@ class ConnectionWatch:
             nonlocal is_first
             self._kind, self._means_caller = kind, is_remote_call
             self._is_watching = self._is_running = True
+            self._began = time.monotonic()
             if not self._has_begun.is_set():
                 self._has_begun.set()
             try:
@@ -107,12 +115,12 @@ class ConnectionWatch:
         """Claim the running task if it has a connection that has raised no event."""
         with self._lock:
             if self._is_running and not RunningTask.has_connected and (server := self._find_unseen()):
-                self._refusal = self._refusal or self._send_claim(server)
                 RunningTask.has_connected = True
+                self._refusal = self._refusal or self._send_claim(server)
 
     def _poll(self) -> None:
         while self._has_begun.wait():
-            time.sleep(POLL_S)
+            time.sleep(connections.choose_pause(time.monotonic() - self._began))
             if not self._is_running:
                 self._has_begun.clear()
             with contextlib.suppress(OSError):
@@ -131,9 +139,9 @@ class ConnectionWatch:
         is_new, self._examined = not sockets <= self._examined or SYSTEM.name == "windows", sockets
         if not (is_new or self._has_children):
             return None
-        found = connections.list_servers(
-            connections.list_family(self._process) if self._has_children else [self._process]
-        )
+        family = connections.list_family(self._process) if self._has_children else [self._process]
+        self._has_children = len(family) > 1 or time.monotonic() < self._started_child + _STARTING_S
+        found = connections.list_servers(family)
         found = [pair for pair in found if not (pair[1].is_localhost and pair[1].port in RunningTask.own_addresses)]
         self._connected.update(filter(None, (_identify(descriptor) for descriptor, _ in found)))
         return found[0][1] if found else None
@@ -144,8 +152,12 @@ class ConnectionWatch:
         if event == "socket.connect":
             self._note_connect(*arguments)
             return
-        self._has_children = True
-        if self._is_running and event != "os.fork" and any(map(connections.is_network_tool, _list_words(arguments))):
+        self._has_children, self._started_child = True, time.monotonic()
+        if (
+            self._is_running
+            and event != "os.fork"
+            and any(map(network_tools.starts_network_tool, _list_commands(arguments)))
+        ):
             with self._lock:
                 self._claim(None)
 
@@ -164,11 +176,15 @@ class ConnectionWatch:
         ):
             return
         with self._lock:
+            if server.path in self._own_paths:
+                return
             if connections.is_another_program(server, self._process):
                 self._claim(server)
                 self._connected.update(filter(None, [_identify(connection.fileno())]))
             elif self._needs_check(server) and not connections.find_listener(server.port):
                 self._claim(server)  # the caller's device may have such a server
+            elif server.path and (server.path.startswith("@") or os.path.exists(server.path)):
+                self._own_paths.add(server.path)
 
     def _needs_check(self, server: connections.Server | None) -> bool:
         is_localhost = server is not None and server.is_localhost and server.port not in self._checked_ports
@@ -195,12 +211,13 @@ class ConnectionWatch:
         return refusal
 
 
-def _list_words(arguments: tuple[Any, ...]) -> Iterator[bytes]:
-    """Yield the words of the command in an event that starts a program. Its variables are a mapping."""
-    for argument in arguments:
-        for word in argument if isinstance(argument, list | tuple) else [argument]:
-            if isinstance(word, str | bytes | os.PathLike):
-                yield from os.fsencode(word).split()
+def _list_commands(arguments: tuple[Any, ...]) -> Iterator[str]:
+    """Yield the program and the command in an event that starts one. Its variables are a mapping."""
+    for argument in [each for each in arguments if not isinstance(each, int)][:2]:  # `os.spawn` begins with its mode
+        if isinstance(argument, list | tuple):
+            yield shlex.join(map(os.fsdecode, argument))
+        elif isinstance(argument, str | bytes | os.PathLike):
+            yield os.fsdecode(argument).replace("\\", "/")
 
 
 def _identify(descriptor: int) -> _SocketId | None:

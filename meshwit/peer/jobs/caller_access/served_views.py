@@ -17,6 +17,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
+from meshwit.attempts.causes import OVERTAKEN
 from meshwit.pycall.caller_context import name_call_journal
 from meshwit.workspace.observations import ViewFault
 
@@ -375,7 +376,10 @@ class ServedViews:
         for place, (query, item) in list(calls.items()):
             if not (stream and query.changes and query.stage is CommitStage.END):
                 continue
-            if stream.runs_only_at(peer, item):  # the files of the other calls may have taken long
+            if await self._leader.reports.commits.is_applied(request.step, item):
+                faults[place] = ViewFault.of(OVERTAKEN)  # the leader replaces that by the recorded result
+                discard_transient(calls.pop(place)[0].changes, self._store)
+            elif stream.runs_only_at(peer, item):  # the files of the other calls may have taken long
                 endings[place] = self._leader.begin_commit(request.step, peer, item, query.result)
             else:
                 faults[place] = _STARTED_ELSEWHERE
