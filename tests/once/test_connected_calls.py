@@ -97,6 +97,17 @@ def test_calls_that_lock_what_they_share_lose_nothing(make_shell, server, steps,
     assert server.counter + len(results["rows.db"]) + int(*results["count.txt"]) == 12
 
 
+@pytest.mark.parametrize("crash", ["os._exit(1)", "os.abort()"])
+def test_a_crash_does_not_apply_the_changes_of_earlier_calls_again(shell, crash):
+    call = f"{crash} if item % 25 == 0 else steps.append(item)"
+    main = """
+        with meshwit.Executor(requires="not home") as executor:
+            futures = [executor.submit(call, item) for item in range(1, 101)]
+    """
+    run_program(shell, call, main)
+    assert read_results(shell)["log.txt"] == sorted(b"%d" % item for item in range(1, 101) if item % 25)
+
+
 def is_view_server(process):
     return any(os.readlink(link) == "/dev/fuse" for link in Path(f"/proc/{process.pid}/fd").iterdir())
 

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from meshwit.cancel_shield import wait_shielded
 from meshwit.codec import Buffer
 from meshwit.model.ids import PeerId
 from meshwit.peer.exec.messages import TaskFailure
@@ -47,7 +48,7 @@ class CommittedCalls:
     async def is_applied(self, step: int, item: int) -> bool:
         """Whether an earlier attempt at an item has been committed. Its process has then died with the result."""
         commit = self._commits.get(step, {}).get(item)
-        return commit is not None and await asyncio.shield(commit.is_applied)
+        return commit is not None and await wait_shielded(commit.is_applied)
 
     def screen(self, peer: PeerId, report: TaskResults, retry: Callable[[], None]) -> bool:
         """Return whether a report can be taken now. If not, `retry` is called once its calls are committed."""

@@ -126,7 +126,7 @@ class SlotGrants:
         ready = [
             step
             for step in steps
-            if not step.missing
+            if not (step.missing or step.is_withdrawing)
             and not self._is_suspended(step)
             and any(not each.missing for each in step.queue)
             and not (step.exclusive & busy)

@@ -72,6 +72,7 @@ from meshwit.workspace.file_view.view_variables import select_own
 Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
 DISOWNED = "runs arbitrary code only for its owner, and is no longer yours: `meshwit mine` links the devices again"
+WITHDRAWAL_POLL_S = 0.2
 BEGUN_AFTER_S = 0.002
 """Delay before reporting that a batch started. A short batch's results arrive first and make the report unnecessary."""
 SANDBOX_MEMORY_SHARE = 0.75
@@ -138,8 +139,8 @@ class WorkerService:
         self.host.slot_grants.resources.supply = supply
         self.pools = PoolSet(pool)
         self.persistent_steps = PersistentSteps(self.host, self.pools)
-        self.environments = StepEnvironments(self._spawn, self._announce, self._refuse)
-        self._views = StepViews(lambda *refusal: self._loop.call_soon(self._refuse, *refusal), self._notify_caller)
+        self.environments = StepEnvironments(self._spawn, self._announce, self._withdraw)
+        self._views = StepViews(lambda *refusal: self._loop.call_soon(self._withdraw, *refusal), self._notify_caller)
         self._pool_options = pool_options or {}
         scratch = self._pool_options.get("codec_setup", {}).get("scratch", "")
         self._templates = StepTemplates(sources, scratch)

@@ -153,6 +153,8 @@ class FolderService:
             )
         if not isinstance(query, Commit) or request.item is None or query.label is not None:
             return await asyncio.to_thread(self._folders[job].answer, query, request.item)
+        if await self._leader.reports.commits.is_applied(request.step, request.item):
+            return FolderAnswer(refusal="an earlier attempt has applied its changes")  # its recorded result counts
         end_commit, is_applied = self._leader.begin_commit(request.step, peer, request.item, query.result), False
         try:
             answer = await asyncio.to_thread(self._folders[job].answer, query, request.item)
