@@ -97,6 +97,12 @@ def test_calls_that_lock_what_they_share_lose_nothing(make_shell, server, steps,
     assert server.counter + len(results["rows.db"]) + int(*results["count.txt"]) == 12
 
 
+def test_the_sockets_of_an_earlier_job_do_not_count(make_shell, server):
+    make_shell()("each --requires 'not home' 'sleep 0.3; echo' ::: 1 2")
+    make_shell("copies")("python calls.py stall,insert,post 12")
+    assert server.posts == each_once(12)
+
+
 @pytest.mark.parametrize("crash", ["os._exit(1)", "os.abort()"])
 def test_a_crash_does_not_apply_the_changes_of_earlier_calls_again(shell, crash):
     call = f"{crash} if item % 25 == 0 else steps.append(item)"

@@ -21,6 +21,7 @@ import msgspec
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.attempts.running_task import RunningTask
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.file_view.availability import ViewAccess
@@ -117,6 +118,7 @@ class PeerLink:
 
     def _connect(self) -> tuple[socket.socket, BinaryIO]:
         if self._ends is None:
+            RunningTask.own_addresses.add(self.access.port)
             connection = socket.create_connection(("127.0.0.1", self.access.port))
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self._ends = connection, connection.makefile("rb")
