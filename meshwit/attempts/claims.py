@@ -62,7 +62,7 @@ class ConnectionClaim(msgspec.Struct, frozen=True, omit_defaults=True):
         port: the connection is to this port of `localhost`, which may mean the caller's device.
         listener: see `find_listener`, on the attempt's device.
         may_be_stale: it cannot compare its files with the caller's, so waiting for other attempts would not help it.
-        has_sqlite: it is a Python call without a view, which cannot change a database, and SQLite is loaded.
+        obstacle: why it could not coordinate with tasks on the caller's device; it completes "it ...".
         files: see `ClaimKind.PASSING`.
     """
 
@@ -73,7 +73,7 @@ class ConnectionClaim(msgspec.Struct, frozen=True, omit_defaults=True):
     port: Annotated[int, msgspec.Meta(ge=0, lt=2**16)] = 0
     listener: int = 0
     may_be_stale: bool = False
-    has_sqlite: bool = False
+    obstacle: Annotated[str, msgspec.Meta(max_length=400)] = ""
     files: PassedFiles = {}
 
 
@@ -89,10 +89,6 @@ class ClaimAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 GRANTED: Final = ClaimAnswer()
-_MAY_CHANGE_DATABASE: Final = Discard(
-    DiscardReason.SHARED, "connects and uses SQLite, which needs a file view elsewhere"
-)
-
 
 type ClaimConnection = Callable[[ConnectionClaim], ClaimAnswer]
 """Sends a claim for the running attempt, and waits for the answer."""
@@ -129,8 +125,8 @@ class SharedFiles:
             return GRANTED
         self._awaited.pop(attempt, None)
         in_use = self._note_shared(attempt, item, claim.shared)
-        if claim.has_sqlite and has_home:
-            self.cause = self.cause or _MAY_CHANGE_DATABASE
+        if claim.obstacle and has_home:
+            self.cause = self.cause or Discard(DiscardReason.SHARED, one_line(claim.obstacle, 400))
         if claim.kind is ClaimKind.PRIVATE and self.cause and (has_home or claim.may_be_stale):
             return ClaimAnswer(self.cause)
         if in_use and claim.kind is not ClaimKind.CONNECTED and not self._would_deadlock(attempt, claim.shared):

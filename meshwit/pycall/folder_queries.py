@@ -52,7 +52,14 @@ class ListRecent(msgspec.Struct, frozen=True, tag=18):
     since_ns: int
 
 
-type CallQuery = Locate | Conclude | ListRecent
+class Lock(msgspec.Struct, frozen=True, tag=19):
+    """Asks for the lock of a file in the caller's folder, for a connected call. It is held until that call ends."""
+
+    path: bytes
+    process: int
+
+
+type CallQuery = Locate | Conclude | ListRecent | Lock
 
 
 class Location(msgspec.Struct, frozen=True, array_like=True):

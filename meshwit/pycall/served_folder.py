@@ -83,6 +83,7 @@ class Commit(msgspec.Struct, frozen=True, tag=2):
     has_connected: bool = False
     result: bytes = b""
     """See `RunningTask.encode_result`."""
+    locked: frozenset[bytes] = frozenset()
 
 
 class Spell(msgspec.Struct, frozen=True, tag=3):
@@ -283,7 +284,7 @@ class ServedFolder:
         appended = {path for path, entry in query.entries.items() if entry.kind is EntryKind.APPENDED}
         attempt = Attempt(query.entries, query.seen, keeps_conflicts=query.label is not None, append_only=appended)
         kinds = PathKinds(os.fsencode(self._folder), changed=query.entries)
-        attempt = attempt._replace(kinds=kinds, has_connected=query.has_connected)
+        attempt = attempt._replace(kinds=kinds, has_connected=query.has_connected, locked=query.locked)
         if isinstance(outcome := self._apply(attempt, query.label or "", item), Discard):
             if query.has_connected:  # nothing will write its files again
                 self._apply(attempt.as_remains(), f"call-{item}", None)

@@ -97,6 +97,53 @@ def test_calls_that_lock_what_they_share_lose_nothing(make_shell, server, steps,
     assert server.counter + len(results["rows.db"]) + int(*results["count.txt"]) == 12
 
 
+LOCKED_UPDATES = {
+    "lock file": "steps.lock_file(item)",
+    "file opened to read": "with open('log.txt') as file: fcntl.flock(file, fcntl.LOCK_EX); steps.update(item)",
+    "the file itself": """
+with open('count.txt', 'r+') as file:
+    time.sleep(0.1); fcntl.lockf(file, fcntl.LOCK_EX); count = int(file.read())
+    time.sleep(0.1); file.seek(0); file.write(f'{count + 1}\\n')""",
+}
+
+
+@pytest.mark.parametrize("update", LOCKED_UPDATES)
+def test_a_lock_after_a_connection_excludes_the_calls_on_all_devices(shell, server, update):
+    call = f"import fcntl\nsteps.request('/meet/4', str(item))\n{LOCKED_UPDATES[update]}"
+    run_program(shell, call, "list(meshwit.map(call, range(1, 13)))")
+    assert server.posts == each_once(12) and len(server.senders) == 2
+    assert read_results(shell)["count.txt"] == [b"12"]
+
+
+def test_a_name_that_is_created_before_connecting_excludes_other_calls(shell, server):
+    call = """
+        while True:
+            try:
+                open("lock", "x").close()
+                break
+            except FileExistsError:
+                time.sleep(0.05)
+        count = int(steps.request("/counter"))
+        time.sleep(0.2)
+        steps.request("/counter", str(count + 1))
+        os.remove("lock")
+    """
+    run_program(shell, call, "list(meshwit.map(call, range(16)))")
+    assert server.counter == 16
+
+
+def test_a_connected_call_may_leave_its_log_open(shell, server):
+    call = """
+        import logging
+        steps.request('/meet/4', str(item))
+        logging.basicConfig(filename="log.txt", format="%(message)s", force=True)
+        logging.error(item)
+    """
+    run_program(shell, call, "list(meshwit.map(call, range(1, 13)))")
+    assert server.posts == each_once(12)
+    assert read_results(shell)["log.txt"] == sorted(map(str.encode, each_once(12)))
+
+
 def test_the_sockets_of_an_earlier_job_do_not_count(make_shell, server):
     make_shell()("each --requires 'not home' 'sleep 0.3; echo' ::: 1 2")
     make_shell("copies")("python calls.py stall,insert,post 12")

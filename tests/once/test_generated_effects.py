@@ -14,13 +14,9 @@ STEPS = ["fail", "stall", "append", "write", "lock_file", "lock_server", "insert
 CONNECTING = {"post", "lock_server"}
 
 
-def find_obstacles(steps, *, is_call, files):
-    """Return the files that a task needs, after it has connected, in a way that another device cannot provide."""
-    later = steps[min(steps.index(step) for step in CONNECTING.intersection(steps)) :]
-    found = [".netrc"] if "read_credentials" in later else []
-    if is_call and files == "copies" and {"lock_file", "lock_server"}.intersection(later):
-        found.append("lock")
-    return found
+def needs_credentials_late(steps):
+    """Whether a task reads them after it has connected. No other device gets them, so it must fail there."""
+    return "read_credentials" in steps[min(map(steps.index, CONNECTING.intersection(steps))) :]
 
 
 @pytest.mark.parametrize("seed", range(200))
@@ -48,7 +44,7 @@ def test_a_generated_job_equals_gnu_parallel(make_shell, server, hosts, seed):
     story = f"{steps}, {count} {'calls' if is_call else 'commands'}, {files}, loss: {has_loss}\n{done.stderr}"
     assert max(server.posts.values()) == 1, story
     if done.returncode > expected_failures:
-        assert any(name in done.stderr for name in find_obstacles(steps, is_call=is_call, files=files)), story
+        assert needs_credentials_late(steps) and ".netrc" in done.stderr, story
     else:
         assert (done.returncode, server.posts) == (expected_failures, expected_posts), story
         assert (read_results(shell), server.counter) == expected, story

@@ -223,12 +223,13 @@ class Leader(abc.ABC):
             self._dispatcher.apply_effects(running, running.scheduler.claim(peer, batch, item, now), now)
         return self._advance(now)
 
-    def has_claim(self, step: int, peer: PeerId, batch: int, item: int) -> bool:
-        """True if the attempt of a batch may connect."""
+    def has_claim(self, step: int, peer: PeerId, batch: int | None, item: int) -> bool:
+        """True if the attempt of a batch, or with None any attempt on a peer, may connect."""
         if not self.leads or (running := self._assigned_step(step, peer)) is None:
             return False
         claimant = running.scheduler.assignments.claims.get(item)
-        return running.settings.duplicates or bool(claimant and (claimant.owner.peer, claimant.number) == (peer, batch))
+        is_claimant = claimant is not None and claimant.owner.peer == peer and batch in (None, claimant.number)
+        return is_claimant or (running.settings.duplicates and batch is not None)
 
     def confine(self, number: int, cause: Discard, now: float) -> list[Effect]:
         """Let a step go on only on the caller's device, or else one task at a time."""

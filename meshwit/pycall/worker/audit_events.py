@@ -1,7 +1,7 @@
 """The audit events of Python that show a use of files or programs, by what they do."""
 
 import os
-from typing import Final
+from typing import Any, Final
 
 PATH_COUNTS: Final[dict[str, int]] = {
     "open": 1,
@@ -40,3 +40,9 @@ WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
 """The flags of an `open` event that allow a change."""
 BY_DESCRIPTOR: Final = "meshwit.dir_fd"
 """Our own event for a path that is relative to an open folder, which Python's events do not reveal."""
+
+
+def is_exclusive_lock(event: str, arguments: tuple[Any, ...]) -> bool:
+    """Whether one of the `COORDINATING_EVENTS` takes such a lock. Windows has no other kind, and unlocks with 0."""
+    lock_ex = 2
+    return event != "mmap.__new__" and bool(arguments[1] if event == "msvcrt.locking" else arguments[1] & lock_ex)

@@ -22,7 +22,9 @@ from meshwit.attempts.causes import Discard, DiscardError
 from meshwit.attempts.claims import ClaimKind, ConnectionClaim
 from meshwit.attempts.running_task import RunningTask
 from meshwit.lazy import lazy_module
+from meshwit.model.display_text import one_line
 from meshwit.pycall.worker.audit_events import PROGRAM_EVENTS
+from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
@@ -202,13 +204,21 @@ class ConnectionWatch:
 
     def _send_claim(self, server: connections.Server | None) -> Discard | None:
         kind = ClaimKind.CONNECTED if RunningTask.has_connected else self._kind
-        claim = ConnectionClaim(kind, has_sqlite=kind is ClaimKind.PRIVATE and "_sqlite3" in sys.modules)
+        claim = ConnectionClaim(kind, obstacle=_find_obstacle() if kind is ClaimKind.PRIVATE else "")
         if server is None or not self._needs_check(server):
             return RunningTask.claim(claim).refusal
         claim = msgspec.structs.replace(claim, port=server.port, listener=connections.find_listener(server.port))
         if (refusal := RunningTask.claim(claim).refusal) is None:
             self._checked_ports.add(server.port)
         return refusal
+
+
+def _find_obstacle() -> str:
+    """A copy of the caller's files cannot change a database there, and the names that it creates exclude nobody."""
+    if "_sqlite3" in sys.modules:
+        return "connects and uses SQLite, which needs a file view elsewhere"
+    name = ForeignFiles.current.find_exclusive_name() if ForeignFiles.current else ""
+    return name and f"created {one_line(name, 200)} as if it were a lock, which needs a file view elsewhere"
 
 
 def _list_commands(arguments: tuple[Any, ...]) -> Iterator[str]:

@@ -15,6 +15,7 @@ from itertools import islice
 from types import CodeType
 from typing import Any, Final
 
+from meshwit.attempts.running_task import RunningTask
 from meshwit.blob import BlobSource
 from meshwit.files.file_names import is_valid_name
 from meshwit.pycall.caller_system import CallerSystem
@@ -77,6 +78,9 @@ class FileAccesses:
         """True within one of these methods, whose own file accesses do not count."""
         # An audit hook also asks while Python ends, when the globals of this module are gone.
         return self._busy_thread != 0 and self._busy_thread == threading.get_ident()
+
+    left_open = ""
+    """See `FolderMirror`."""
 
     @property
     def has_written(self) -> bool:
@@ -152,6 +156,25 @@ class FileAccesses:
                 if event == "os.readlink" and entry.kind is EntryKind.LINK and not entry.modified_ns:
                     raise ValueError("it is a link whose copy has another target")
 
+    def list_exclusive(self) -> list[bytes]:
+        """Return the files that the call has created exclusively, and not removed."""
+        if not (self._mirror and self._mirror.exclusive):
+            return []
+        with self._use_mirror() as mirror:
+            return sorted(name for name in mirror.exclusive if self._workspace.locate(name).exists())
+
+    def lock(self, descriptor: int) -> None:
+        """Prepare for an exclusive lock on an open file. The message of an error completes "uses the file"."""
+        with self._use_mirror() as mirror:
+            if not (path := mirror.find_open(descriptor)):
+                return
+            try:
+                if not RunningTask.has_connected:
+                    raise ValueError("it locks it")
+                mirror.lock(path)
+            except ValueError as reason:
+                raise ValueError(f"{os.fsdecode(path)}: {reason}") from None
+
     def spell(self, path: str) -> str:
         """A relative path as the copy spells the file that it means."""
         if not (self.system and self.system.ignores_case):
@@ -225,9 +248,11 @@ class FileAccesses:
                 raise ValueError("of a program that it leaves running")
             if self._mirror or os.listdir(self._workspace.folder):
                 with self._use_mirror() as mirror:
-                    if unused := self._respelled.find_unused(self._workspace.recording):
+                    unused = self._respelled.find_unused(self._workspace.recording)
+                    if unused and not RunningTask.has_connected:  # that is only a doubt
                         raise ValueError(f"{os.path.basename(unused)}, whose path a program may have taken for text")
                     mirror.finish(value, commit=commit, has_raised=has_raised, drive=self._drive)
+                    self.left_open = mirror.left_open
         finally:
             self._mirror, self._respelled = None, RespelledWords()
 
@@ -250,10 +275,12 @@ class FileAccesses:
         else:
             mirror.need(name)
         self.has_opened_folder |= self._workspace.locate(name).is_dir()
-        if flags & os.O_RDWR and not flags & (os.O_TRUNC | os.O_EXCL) and name in self._workspace.entries():
+        is_update = flags & os.O_RDWR and not flags & (os.O_TRUNC | os.O_EXCL) and name in self._workspace.entries()
+        if is_update and not RunningTask.has_connected:
             raise ValueError("it is updated in place")
         if flags & (os.O_WRONLY | os.O_RDWR):
             mirror.written.add(name)
+            mirror.exclusive.update([name] if flags & os.O_EXCL else ())
             mirror.may_hold_files = True
 
     @cached_property

@@ -52,6 +52,7 @@ from meshwit.pycall.worker.audit_events import (
     READING_EVENTS,
     UNTRANSLATED_EVENTS,
     WRITE_FLAGS,
+    is_exclusive_lock,
 )
 from meshwit.pycall.worker.letter_case import OtherCaseError
 from meshwit.pycall.worker.outside_paths import WITH_DATA, OutsidePaths, PathUse
@@ -360,7 +361,10 @@ class ForeignFiles:
         """Wrap a function to use the caller's files through `access`, and to fail where it cannot."""
 
         def call(item: Any) -> Any:
+            if self._files and self._files.left_open:  # what this call wrote there would be lost
+                self._refused = describe_file_use(self._files.left_open)
             if self._refused:
+                RunningTask.has_connected = False  # its process may have a connection, but it has not begun
                 raise DiscardError(self._refused)
             if self._files:
                 self._files.access = access
@@ -417,6 +421,12 @@ class ForeignFiles:
         finally:
             self._calls = True
 
+    def find_exclusive_name(self) -> str:
+        """Return a file of the caller's that the call has created exclusively and still has, unless it is temporary."""
+        temporary = set(map(os.path.basename, self._made_now))
+        names = self._files.list_exclusive() if self._files else ()
+        return next((display_path(name) for name in names if os.fsdecode(os.path.basename(name)) not in temporary), "")
+
     def _local_path_in(self, value: object) -> str:
         """A path of this device that a result holds, as from `os.path.abspath`; empty if there is none."""
         made = (path for path in self._made_now if self._exists(path) and _names(value, os.path.basename(path)))
@@ -424,7 +434,7 @@ class ForeignFiles:
         return next(made, "names of its current folder" if has_copy else "")
 
     def _find_doubt(self) -> str:
-        if self._refused or self.paths is None or not (files := self._active_mirror()):
+        if self._refused or RunningTask.has_connected or self.paths is None or not (files := self._active_mirror()):
             return ""
 
         def is_callers(path: str) -> bool:
@@ -533,8 +543,17 @@ class ForeignFiles:
             if files := self._active_mirror():
                 self.unredirected.note_call(*arguments)
                 files.prefetch_named(arguments[0], arguments[1], self._to_device)
-        elif event in COORDINATING_EVENTS and arguments[0] != -1 and self._files and self._files.has_written:
+        elif event in COORDINATING_EVENTS and arguments[0] != -1 and self._files:
+            self._coordinate(self._files, event, arguments)
+
+    def _coordinate(self, files: FileAccesses, event: str, arguments: tuple[Any, ...]) -> None:
+        if files.has_written and not RunningTask.has_connected:
             self._refuse(describe_file_use("that it locks, or maps for writing"))
+        if is_exclusive_lock(event, arguments) and self._active_mirror():
+            try:
+                files.lock(arguments[0])
+            except (OSError, ValueError) as reason:
+                self._refuse(describe_file_use(str(reason)))
 
     def _refuse(self, reason: Discard) -> None:
         self._refused = self._refused or reason

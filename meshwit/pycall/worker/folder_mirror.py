@@ -7,6 +7,7 @@ it can be abandoned at any point, and repeated on the caller's device.
 import contextlib
 import errno
 import gc
+import math
 import os
 import shutil
 import socket
@@ -17,19 +18,28 @@ from typing import Final
 
 import msgspec
 
+from meshwit.attempts.claims import ClaimKind, ConnectionClaim
 from meshwit.attempts.running_task import RunningTask
 from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.pycall.caller_system import CallerSystem
-from meshwit.pycall.folder_queries import CallQuery, Conclude
+from meshwit.pycall.folder_queries import CallQuery, Conclude, Lock
 from meshwit.pycall.local_connection import LocalConnection
 from meshwit.pycall.served_folder import Commit, Describe, FolderAnswer, FolderQuery, Read, Spell
 from meshwit.pycall.worker.letter_case import CallSpellings, OtherCaseError
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.copies.folder_copy import Workspace
-from meshwit.workspace.entries import ABSENT_ENTRY, INLINE_BYTES_MAX, ContentPacker, Entries, EntryKind, PathEntry
-from meshwit.workspace.paths import display_path, is_within, list_upwards, parents
+from meshwit.workspace.entries import (
+    ABSENT_ENTRY,
+    INLINE_BYTES_MAX,
+    ContentPacker,
+    Entries,
+    EntryKind,
+    PathEntry,
+    open_content,
+)
+from meshwit.workspace.paths import display_path, is_within, list_upwards, parents, status_of
 
 _psutil = lazy_module("psutil")
 
@@ -79,7 +89,9 @@ class FolderMirror:
 
     Attributes:
         written: the paths that the call has opened for writing through Python.
-        may_hold_files: it has done so, or native code has opened a file.
+        exclusive: those that it has created in a way that fails if they exist.
+        may_hold_files: it has opened any for writing, or native code has opened a file.
+        left_open: after a connected call, why its process must run no further one.
         orders: the names in the folders that it has listed, in the order of the caller's disk.
     """
 
@@ -95,11 +107,14 @@ class FolderMirror:
         """`ignores_case` describes the disk of the workspace."""
         self.orders: dict[bytes, list[bytes]] = {}
         self.written: set[bytes] = set()
-        self.may_hold_files = False
+        self.exclusive: set[bytes] = set()
+        self.may_hold_files, self.left_open = False, ""
         self._workspace, self._store, self._access = workspace, store, access
         self._checked_at: dict[bytes, float] = {}
         self._appended: set[bytes] = set()
         self._databases: set[bytes] = set()
+        self._locked: set[bytes] = set()
+        self._renewed: Entries = {}
         self._tails: set[bytes] = set()
         """Files of which only the new end is here."""
         self._spellings: CallSpellings | None = None
@@ -153,6 +168,34 @@ class FolderMirror:
         if entries[path].version != self._workspace.entry(path).version:
             raise ValueError("it is a database that is changing")
         self._databases.add(path)
+
+    def find_open(self, descriptor: int) -> bytes:
+        """Return the path of a file that the call has open; empty unless it is one of the caller's."""
+        opened = os.fstat(descriptor)
+        statuses = ((path, status_of(self._workspace.locate(path))) for path in (*self.written, *self._checked_at))
+        return next((path for path, status in statuses if status and os.path.samestat(status, opened)), b"")
+
+    def lock(self, path: bytes) -> None:
+        """For a connected call: hold the caller's lock of a file until the call ends, and see the current files."""
+        if path in self._locked:
+            return
+        if refusal := RunningTask.claim(ConnectionClaim(ClaimKind.LOCKING, [path])).refusal:
+            raise ValueError(f"it {refusal.detail}")
+        self._access.ask(Lock(path, os.getpid()))
+        self._locked.add(path)
+        self._checked_at |= dict.fromkeys(self._checked_at.keys() - self.written - self._locked, -math.inf)
+        now, earlier = (
+            self._access.ask(Describe(paths=[path])).entries.get(path, ABSENT_ENTRY),
+            self._workspace.entry(path),
+        )
+        if (
+            now.size and now.version != earlier.version and path not in self._appended
+        ):  # it is open, and must stay one file
+            content = self._access.ask(Read({path: now})).entries[path].content or b""
+            with open_content(content, self._store) as current:
+                if not self._workspace.receive({path: current.read()}):
+                    raise ValueError("it has changed since the call opened it")
+            self._renewed[path] = now
 
     def append_to(self, path: bytes) -> None:
         """Prepare a file for appending, which does not need its content."""
@@ -228,8 +271,10 @@ class FolderMirror:
             drive: see `real_root` of `Workspace.collect`.
         """
         self._release_databases()
-        self._check_closed()
-        seen = self._workspace.entries()
+        if (left_open := self._find_left_open()) and not RunningTask.has_connected:
+            raise ValueError(left_open)
+        self.left_open = left_open
+        seen = self._workspace.entries() | self._renewed
         changes, missed, findings = self._workspace.collect(
             ContentPacker(self._store), self._appended, self.written, real_root=drive
         )
@@ -237,6 +282,12 @@ class FolderMirror:
             path for path, entry in seen.items() if path not in self._checked_at and entry.kind is not EntryKind.OMITTED
         ]
         self._workspace.update(dict.fromkeys(unused if self._checked_at else seen, ABSENT_ENTRY))
+        # The caller has had a lock file since it was locked, and others may be waiting for that very one.
+        changes = {
+            path: change
+            for path, change in changes.items()
+            if path not in self._locked or change.content or seen.get(path, ABSENT_ENTRY).size
+        }
         if missed:
             raise ValueError(f"{display_path(min(missed))}, which was not sent")
         if changed := changes.keys() & {path + end for path in self._databases for end in (b"", *_JOURNALS)}:
@@ -257,7 +308,9 @@ class FolderMirror:
         }
         try:
             result = b"" if value is None else RunningTask.encode_result(value)
-            self._access.ask(Commit(changes, before, os.getpid(), None, RunningTask.has_connected, result))
+            self._access.ask(
+                Commit(changes, before, os.getpid(), None, RunningTask.has_connected, result, frozenset(self._locked))
+            )
         except ValueError as reason:
             raise ValueError(f"{name}: {reason}") from None
 
@@ -277,9 +330,10 @@ class FolderMirror:
                     if ending != b"-wal" or not os.path.getsize(f"{file}-wal"):
                         os.remove(file + os.fsdecode(ending))
 
-    def _check_closed(self) -> None:
-        """Raise if a file could still be written after the call."""
+    def _find_left_open(self) -> str:
+        """Describe a file that could still be written after the call."""
         inside, root = os.path.join(self._workspace.folder, ""), str(self._workspace.root)
         for file in SYSTEM.list_open_files(_psutil.Process()) if self.may_hold_files else ():
             if file.path.startswith((inside, root)) and file.mode != "r":
-                raise ValueError(f"{file.path.removeprefix(inside).removeprefix(root)}, and keeps it open")
+                return f"{file.path.removeprefix(inside).removeprefix(root)}, and keeps it open"
+        return ""

@@ -323,7 +323,6 @@ class Workspace:
             checked: see `collect`.
         """
         self._named = named = list(named)
-        self._received = {}
         folders = (path for start in checked for path in (start, list_upwards(start)[0]))
         for path in (*self._watched, *(path for path in folders if os.path.isdir(self._locations.locate(path)))):
             with contextlib.suppress(OSError):
@@ -456,6 +455,7 @@ class Workspace:
             received=self._received,
             unused=next((start for start in checked if not finder.was_used(start)), None),
         )
+        self._received = {}
         if self.was_cleaned:
             findings = msgspec.structs.replace(findings, was_cleaned=True, special="met a cleaner of old files")
             self._bait.renew()

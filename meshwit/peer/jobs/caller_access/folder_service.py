@@ -10,6 +10,7 @@ import itertools
 import secrets
 import socket
 from collections.abc import Callable, Coroutine, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 from weakref import WeakKeyDictionary
@@ -19,6 +20,8 @@ import msgspec
 from meshwit.blob import BlobSource
 from meshwit.codec import Buffer
 from meshwit.model.ids import PeerId
+from meshwit.peer.jobs.caller_access import call_locks
+from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy
 from meshwit.peer.leader.running_job import RunningJob
@@ -28,11 +31,20 @@ from meshwit.peer.protocol.folders import FolderRequest, FolderResponse
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.pycall.caller_context import name_call_journal
-from meshwit.pycall.folder_queries import CallQuery, Conclude, ListRecent, Locate, locate_for_caller, recent_entries
+from meshwit.pycall.folder_queries import (
+    CallQuery,
+    Conclude,
+    ListRecent,
+    Locate,
+    Lock,
+    locate_for_caller,
+    recent_entries,
+)
 from meshwit.pycall.served_folder import Commit, FolderAnswer, FolderQuery, Read, ServedFolder, stored_contents
 from meshwit.system.accept_retry import retry_aborted_accepts
 from meshwit.workspace.ahead.call_changes import CallChanges
 from meshwit.workspace.entries import PathEntry
+from meshwit.workspace.paths import join_inside
 
 CACHED_BYTES_MAX: Final = 64 * 1024 * 1024
 _ENTRY_BYTES: Final = 500
@@ -131,6 +143,11 @@ class FolderService:
             stream.forbid_duplicates()
         if isinstance(query, ListRecent):
             return FolderAnswer(await asyncio.to_thread(recent_entries, folder, query.since_ns))
+        if isinstance(query, Lock):
+            is_running = partial(self._has_claim, job, request.step, peer, request.item)
+            lock = await call_locks.take_lock(join_inside(folder, query.path), is_running)
+            self._spawn(call_locks.keep_lock(lock, is_running))
+            return FolderAnswer()
         if isinstance(query, Conclude):
             is_final = request.item is not None and stream and stream.conclude(peer, request.item)
             return FolderAnswer(refusal="" if is_final or job.calling.is_away else "the call can be repeated")
@@ -163,6 +180,11 @@ class FolderService:
             end_commit(is_applied)
         return answer
 
+    async def _has_claim(self, job: RunningJob, step: int, peer: PeerId, item: int | None) -> bool:
+        if item is None or job.ended.is_set():
+            return False
+        return await self._leader.evaluate(job, Leader.has_claim, step, peer, None, item)
+
     # --- at the worker -----------------------------------------------------------------------------------------
 
     async def _listen(self) -> None:
@@ -187,7 +209,7 @@ class FolderService:
     async def _request(self, step: int, query: FolderQuery | CallQuery) -> FolderAnswer:
         if (address := self._worker.persistent_steps.find_address(step)) is None:
             return FolderAnswer(refusal="the job has ended")
-        item = self._worker.pools.item_of(query.process) if isinstance(query, Commit | Conclude) else None
+        item = self._worker.pools.item_of(query.process) if isinstance(query, Commit | Conclude | Lock) else None
         key = address.leader, next(self._serials)
         self._pending[key] = asyncio.get_running_loop().create_future()
         try:
