@@ -46,7 +46,7 @@ from meshwit.workspace.copies.layers import NotPortableError
 from meshwit.workspace.copies.outdated_requests import OutdatedRequests
 from meshwit.workspace.copies.parent_folders import Lineage
 from meshwit.workspace.credentials import find_missing_path
-from meshwit.workspace.entries import Completeness, ContentPacker, CopyFindings, open_content
+from meshwit.workspace.entries import Completeness, ContentPacker, CopyFindings, EntryKind, open_content
 from meshwit.workspace.file_view.availability import TURNED_OFF, NoViewError, is_wanted
 from meshwit.workspace.interrupted_runs import collect_leftovers, marked_attempt
 
@@ -74,7 +74,8 @@ def execute(packed: Any, host: RunHost, *, log: bool = True) -> tuple[RunReply, 
     elif request.cache_query:
         reply = _sharing.answer_query(request.cache_query, host)
     elif request.wants_leftovers:
-        reply = RunReply(changes=collect_leftovers(host.scratch, request.job, ContentPacker(host.store)))
+        left = collect_leftovers(host.scratch, request.job, ContentPacker(host.store))
+        reply = RunReply(changes=left, has_connected=any(each.kind is EntryKind.APPENDED for each in left.values()))
     elif _outdated.includes(request.job, request.revision):
         reply = RunReply(device=host.name, is_outdated=True)
     else:
@@ -219,7 +220,12 @@ class _Execution:
             on_start(stop_run)
 
         guard = _copy_guard.CopyGuard(
-            program.claims, workspace, has_missed, is_remote=not host.is_home, may_be_stale=not request.takes_turn
+            program.claims,
+            workspace,
+            has_missed,
+            request.job,
+            is_remote=not host.is_home,
+            may_be_stale=not request.takes_turn,
         )
         with contextlib.closing(guard):
             reply = run(note_start, confine=confine)

@@ -97,6 +97,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         is_only_run: its supervisor serves no other run, so in place it would keep other commands waiting.
         revision: see `outdated_requests`; 0 if it must not be returned unstarted.
         journal, title: of its job, for the changes that its view applies while it runs.
+        is_logged: those changes must go through the peer, which logs them for the job's standbys.
         takes_turn: the earlier runs that share its files were applied before it was prepared.
     """
 
@@ -152,6 +153,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     revision: int = 0
     journal: str = ""
     title: str = ""
+    is_logged: bool = False
     takes_turn: bool = False
 
 

@@ -167,7 +167,8 @@ class Settlement:
         Raises:
             OSError, ValueError: none was added.
         """
-        return self._add_files(unpack(packed, RunReply).changes, "interrupted")
+        reply = unpack(packed, RunReply)
+        return self._add_files(reply.changes, "interrupted", merges_appends=reply.has_connected)
 
     def _keep_held(self, run: PreparedRun, reply: RunReply, label: str, reason: OSError) -> str:
         """Save the files of a valid attempt that a program's open file has blocked. Returns the end of the message."""
@@ -180,12 +181,12 @@ class Settlement:
                 return f"; another program has {held[0].name} open, so the output is saved as {list_some(names)}"
         return f"; another program has {held[0].name} open"
 
-    def _add_files(self, files: Entries, label: str) -> list[str]:
+    def _add_files(self, files: Entries, label: str, *, merges_appends: bool = False) -> list[str]:
         folder = self._folder.folder
-        changes = {
-            path: file for path, file in files.items() if file.kind is EntryKind.FILE and _is_plain(folder, path)
-        }
-        outcome = self.destination.apply(Attempt(changes, {}, is_home=True, is_finished=False), label)
+        kinds = (EntryKind.FILE, EntryKind.APPENDED) if merges_appends else (EntryKind.FILE,)
+        changes = {path: file for path, file in files.items() if file.kind in kinds and _is_plain(folder, path)}
+        attempt = Attempt(changes, {}, is_home=True, is_finished=False, has_connected=merges_appends)
+        outcome = self.destination.apply(attempt, label)
         return list(map(display_path, outcome.written)) if isinstance(outcome, AppliedAttempt) else []
 
     def _settle(
@@ -239,6 +240,8 @@ class Settlement:
                 policy.learn_from_failure(run.course, outcome, attempt, reply.device)
                 self.has_runs_in_place |= policy.start.shares_files and policy.has_home
                 self.on_attempt(logged)
+                if outcome.reason is DiscardReason.CONFLICT:
+                    remedy = self.waste.find_remedy(DiscardReason.SHARED, logged.path)
                 error = describe_final_failure(outcome) + (f"; {remedy}" if confines_job(outcome) else "")
                 return self._keep_remains(reply, attempt, label, error, record)._replace(cause=outcome.detail)
             if (course := policy.plan_repeat(run.course, outcome, attempt, reply.device)) is None:

@@ -376,7 +376,7 @@ def _fail_on_error(view: MountedView) -> Iterator[None]:
 
 def _route_connections(program: RunningProgram, job: _Job, link: PeerLink | None) -> CallerRoute:
     request, store = program.request, program.host.store
-    if link is None:
+    if link is None or (job.caller.device == _HOME and not request.is_logged):
         route: CallerRoute = LocalRoute(store, job.caller.folder, job.caller.roots or NO_ROOTS)
     else:
         route = CallerRoute(link, store, os.getpid(), is_remote=job.caller.device != _HOME)

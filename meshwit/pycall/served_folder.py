@@ -172,7 +172,11 @@ class ServedFolder:
             return FolderAnswer(refusal=display_path(os.fsencode(getattr(reason, "strerror", None) or str(reason))))
 
     def _describe(self, query: Describe) -> FolderAnswer:
-        absent = {path for path in query.paths if self._is_mistaken(path)}
+        absent = {
+            path
+            for path in query.paths
+            if self._is_mistaken(path) or (self._outside and self._outside.lacks_store(os.fsdecode(path)))
+        }
         present = [path for path in query.paths if path not in absent]
         paths, listed, named = (self._check_paths(each) for each in (present, query.listed, query.named))
         patterns, entries = list(map(os.fsdecode, query.patterns)), dict.fromkeys(absent, ABSENT_ENTRY)

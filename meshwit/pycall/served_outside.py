@@ -52,6 +52,14 @@ class ServedOutside:
         files = (path for path, entry in entries.items() if entry.kind is EntryKind.FILE)
         return entries | {path: _WITHHELD for path in files if self._is_private(os.fsdecode(path))}
 
+    def lacks_store(self, path: str) -> bool:
+        """Whether an outside path would hold credentials, but does not exist. Libraries look for several such."""
+        is_store = path.startswith("/") and self.classifier.private.holds(os.fsencode(path))
+        file = locate(self._folder, path)
+        return is_store and not (
+            os.path.lexists(file) or self.classifier.private.holds(os.fsencode(posixpath.dirname(path)))
+        )
+
     def resolve(self, path: str, found: Entries) -> str:
         """Return a path without links, and add what leads to it. Links that stay inside the folder are left alone."""
         route = self._listing.follow(path)

@@ -1,10 +1,14 @@
-"""Recovers the new files of runs that were interrupted, from the copies and views that their killed processes left."""
+"""Recovers the new files of runs that were interrupted, from the copies and views that their killed processes left.
+
+What a connected run has appended is recovered too, since it may be the only record of a request.
+"""
 
 import contextlib
 import os
 import stat
 import tempfile
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -22,6 +26,8 @@ KEPT_S: Final = 120.0
 _MARKER: Final = "attempt"
 _NAMES: Final = "names"
 _NOTICED: Final = "noticed"
+_CONNECTED: Final = b""
+"""In place of a file, this notes that the run has connected."""
 
 
 class _Marker(msgspec.Struct, frozen=True):
@@ -35,6 +41,7 @@ class _WrittenName(msgspec.Struct, frozen=True, array_like=True):
     path: bytes
     mode: int
     inherited: int
+    appended_from: int | None = None
 
 
 def make_private_folder(parent: Path) -> Path:
@@ -51,7 +58,7 @@ def remove_abandoned_folders(parent: Path) -> None:
 
 
 class WrittenNames:
-    """Lists on disk what the files of a view's layer are called, which is otherwise known only in memory.
+    """Lists on disk what the files of a view's layer are called, and which files a run has only appended to.
 
     Attributes:
         job: of the running attempt; without one, nothing is listed.
@@ -61,10 +68,17 @@ class WrittenNames:
         self.job = ""
         self._file, self._is_empty = (private / _NAMES).open("ab", buffering=0), True
 
-    def add(self, file: Path, path: bytes, mode: int, inherited: int) -> None:
-        """Note a name for a file, of which so many bytes at the start are missing."""
+    def add(self, file: Path, path: bytes, mode: int, inherited: int, appended_from: int | None = None) -> None:
+        """Note a name for a file, of which `inherited` bytes at the start are missing. The last note counts."""
+        self._write(_WrittenName(self.job, os.fsencode(file), path, mode, inherited, appended_from))
+
+    def note_connection(self) -> None:
+        """Note that the run has connected."""
+        self._write(_WrittenName(self.job, _CONNECTED, b"", 0, 0))
+
+    def _write(self, name: _WrittenName) -> None:
         if self.job:
-            record = msgspec.msgpack.encode(_WrittenName(self.job, os.fsencode(file), path, mode, inherited))
+            record = msgspec.msgpack.encode(name)
             with contextlib.suppress(OSError):
                 self._is_empty = False
                 self._file.write(len(record).to_bytes(4, "little") + record)
@@ -103,27 +117,49 @@ def _has_recent_attempt(private: Path) -> bool:
 def collect_leftovers(parent: Path, job: str, packer: ContentPacker) -> Entries:
     """Take the files that a job's interrupted runs wrote, and delete their copies. Raises OSError."""
     entries: Entries = {}
-    for file in sorted(private / _MARKER for private in parent.glob("workspace-*-*")):
-        try:
-            marker, began_ns = msgspec.msgpack.decode(file.read_bytes(), type=_Marker), file.stat().st_mtime_ns
-        except OSError, msgspec.MsgspecError:
-            continue
-        if marker.job == job:
-            for path, status in _find_written(marker.folder, began_ns):
-                content = packer.file(Path(os.fsdecode(os.path.join(marker.folder, path))), status.st_size)
-                entries[path] = PathEntry(EntryKind.FILE, content, status.st_mode & 0o777)
-            remove_tree(file.parent)
-    for file in sorted(parent.glob(f"workspace-*-*/{_NAMES}")):
-        names = {name.file: name for name in _read_names(file) if name.job == job}
+    appended: defaultdict[bytes, bytes] = defaultdict(bytes)
+    for private in sorted(parent.glob("workspace-*-*")):
+        names = {name.file: name for name in _read_names(private / _NAMES) if name.job == job}
+        in_copy = _list_in_copy(private / _MARKER, job)
+        is_of_job, has_connected = bool(names) or in_copy is not None, names.pop(_CONNECTED, None) is not None
         kinds = classify_by_names({name.path for name in names.values()})
-        for name in names.values():
-            is_result = not (kinds.is_tool_state(name.path) or is_by_product(name.path))
-            if is_result and not name.inherited and (found := status_of(name.file)):
+        results = {
+            file: name
+            for file, name in names.items()
+            if not (kinds.is_tool_state(name.path) or is_by_product(name.path))
+        }
+        for name in ((in_copy or {}) | results).values():
+            if (found := status_of(name.file)) is None:
+                continue
+            if has_connected and name.appended_from is not None:
+                with open(name.file, "rb") as grown:
+                    grown.seek(name.appended_from)
+                    appended[name.path] += grown.read()
+            elif not name.inherited:
                 content = packer.file(Path(os.fsdecode(name.file)), found.st_size)
                 entries[name.path] = PathEntry(EntryKind.FILE, content, name.mode & 0o777)
-        if names:
-            remove_tree(file.parent)
-    return entries
+        if is_of_job:
+            remove_tree(private)
+    return entries | {
+        path: PathEntry(EntryKind.APPENDED, packer.data(added)) for path, added in appended.items() if added
+    }
+
+
+def _list_in_copy(marker_file: Path, job: str) -> dict[bytes, _WrittenName] | None:
+    """Return what a run has written in a copy, by the files; None unless that is the copy of this job."""
+    try:
+        marker, began_ns = (
+            msgspec.msgpack.decode(marker_file.read_bytes(), type=_Marker),
+            marker_file.stat().st_mtime_ns,
+        )
+    except OSError, msgspec.MsgspecError:
+        return None
+    if marker.job != job:
+        return None
+    files = (
+        (os.path.join(marker.folder, path), path, status) for path, status in _find_written(marker.folder, began_ns)
+    )
+    return {file: _WrittenName(job, file, path, status.st_mode, 0) for file, path, status in files}
 
 
 def _read_names(file: Path) -> Iterator[_WrittenName]:

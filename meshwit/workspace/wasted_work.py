@@ -26,7 +26,7 @@ _AS_STATE: Final = f"if it is a cache or log that may lose updates, set {STATE_V
 _REMEDIES: Final = {
     DiscardReason.UNSENT: "--with {path} sends it from the start",
     DiscardReason.CONFLICT: f"give each run a file of its own, or use -j1; {_AS_STATE}",
-    DiscardReason.SHARED: f"give each run a file of its own; {_AS_STATE}",
+    DiscardReason.SHARED: "give each run a file of its own, or start with --in-place",
     DiscardReason.LOCKED: f"end the program that holds the lock; {_AS_STATE}",
     DiscardReason.SPECIAL: _IN_PLACE,
     DiscardReason.CLEANED: "set MESHWIT_SCRATCH to a folder without a cleaner; if none ran, name the deleted files",
@@ -164,7 +164,7 @@ class WastedWork:
     def find_remedy(self, reason: DiscardReason | None, path: str) -> str:
         """Return what to type so that runs are not discarded for this reason."""
         remedy = _REMEDIES.get(reason, _AT_HOME) if reason else _AT_HOME
-        if remedy == _IN_PLACE and self.is_attached:
+        if "--in-place" in remedy and self.is_attached:
             return _WITHOUT_MESHWIT
         if "{" in remedy and not path:
             return _AT_HOME

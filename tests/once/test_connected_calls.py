@@ -132,6 +132,12 @@ def test_a_name_that_is_created_before_connecting_excludes_other_calls(shell, se
     assert server.counter == 16
 
 
+def test_a_connected_call_may_look_for_credentials_that_do_not_exist(shell, server):
+    call = "steps.request('/meet/4', str(item))\nassert not os.path.exists(os.path.expanduser('~/_netrc'))"
+    run_program(shell, call, "list(meshwit.map(call, range(1, 9)))")
+    assert server.posts == each_once(8) and len(server.senders) == 2
+
+
 def test_a_connected_call_may_leave_its_log_open(shell, server):
     call = """
         import logging

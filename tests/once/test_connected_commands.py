@@ -39,6 +39,21 @@ def test_a_failure_after_a_connection_counts(shell, server, ending):
     assert server.posts == each_once(12)
 
 
+@pytest.mark.parametrize("sent", ["log.txt", "new.txt", "count.txt"])
+def test_an_interrupted_job_keeps_the_list_of_what_it_has_sent(shell, server, sent):
+    command = f"grep -qx {{}} {sent} || {{ curl -sS -d {{}} $URL/meet/4; echo {{}} >> {sent}; sleep 3; exit 1; }}"
+    shell(f"each --halt now,fail=1 '{command.replace('sleep 3', 'sleep $(({} == 1 ? 3 : 90))')}' ::: 1 2 3 4", 1)
+    assert [word for word in read_results(shell)[sent] if word != b"0"] == [b"1", b"2", b"3", b"4"]
+    shell(f"each '{command}' ::: 1 2 3 4")
+    assert server.posts == each_once(4)
+
+
+def test_an_interrupted_download_is_no_append(shell):
+    command = "{ curl -sS -d {} $URL/meet/4; echo more than before; sleep $(({} == 1 ? 3 : 90)); exit 1; } > out{}"
+    shell(f"for n in 1 2 3 4; do echo old > out$n; done; each --halt now,fail=1 '{command}' ::: 1 2 3 4", 1)
+    assert shell("cat out2 out3 out4").stdout == "old\n" * 3
+
+
 def test_retries_are_a_request(shell, server):
     shell(f"each --retries 2 '{CURL}; exit 1' ::: 1 2", 2)
     assert server.posts == {"1": 2, "2": 2}
@@ -96,6 +111,23 @@ def test_runs_that_lock_what_they_share_lose_nothing(shell, server, steps, where
     assert results["count.txt"] == [b"8" if "lock_file" in steps else b"0"]
 
 
+@pytest.mark.parametrize("exists", [True, False])
+@pytest.mark.parametrize("where", ["", "--requires 'not home'"])
+def test_runs_share_a_database_in_wal_mode(shell, server, where, exists):
+    (shell.folder / "wal.py").write_text(
+        "import sqlite3, steps, sys, time\n"
+        "steps.post(sys.argv[1])\n"
+        "database = sqlite3.connect('wal.db', timeout=60, autocommit=True)\n"
+        "database.executescript('pragma journal_mode = wal; create table if not exists rows (item)')\n"
+        "time.sleep(0.2)\n"
+        "database.execute('insert into rows values (?)', sys.argv[1:])\n"
+        "print(*database.execute('select count(*) from rows').fetchone())\n"
+        "database.close()\n"
+    )
+    shell(f"{'python wal.py 0; ' * exists}each {where} python wal.py ::: $(seq 4)")
+    assert shell("python wal.py 9").stdout == f"{5 + exists}\n"
+
+
 def test_a_job_says_why_it_goes_on_in_place(shell, server):
     done = shell("each python steps.py lock_file,post,stall ::: $(seq 12)")
     assert re.search("in place on this device, side by side, because a run locked or updated count.txt", done.stderr)
@@ -113,6 +145,9 @@ def test_localhost_is_the_callers(shell, hosts, host):
     with serve_counts(hosts[1][0], "127.0.0.1", 8000) as own, serve_counts(hosts[1][1], "127.0.0.1", 8000) as other:
         shell(f"each 'sleep 0.2; curl -sS -d {{}} http://{host}:8000' ::: $(seq 24)")
     assert own.posts == each_once(24) and not other.posts
+    assert set(re.findall(r"repeated, because \w+ (.*)", shell.explain())) <= {
+        "connected to port 8000 of the caller's localhost"
+    }
 
 
 @pytest.mark.parametrize(

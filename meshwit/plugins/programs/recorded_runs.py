@@ -129,6 +129,7 @@ class RecordedRuns(StepRuns):
             umask=request.umask if setup.umask is None else setup.umask,
             caller_variables=dict(given),
             is_away=self._context.stand_in is not None,
+            is_logged=True,
             trace=os.fsencode(setup.trace) if setup.trace and is_traced else b"",
         )
         return prepared._replace(packed=(msgspec.msgpack.encode(request), prepared.packed[1]))

@@ -34,8 +34,9 @@ from meshwit.system.mounting.intercepted_calls import (
     answer_elsewhere,
 )
 from meshwit.workspace.copies.folder_copy import Workspace
+from meshwit.workspace.interrupted_runs import WrittenNames
 from meshwit.workspace.path_kinds import name_database
-from meshwit.workspace.paths import display_path
+from meshwit.workspace.paths import display_path, status_of
 
 LEFTOVERS_S: Final = 0.1
 """A process that is still there this long after its run has ended is a server, such as gpg-agent."""
@@ -70,6 +71,7 @@ class CopyGuard:
 
     Args:
         has_missed: returns whether the run is known not to count, apart from what its copy shows.
+        job: see `RunRequest`.
         is_remote: `localhost` is not the caller's device.
         may_be_stale: see `ConnectionClaim`.
 
@@ -84,6 +86,7 @@ class CopyGuard:
         claims: RunClaims,
         workspace: Workspace,
         has_missed: Callable[[], bool],
+        job: str,
         *,
         is_remote: bool,
         may_be_stale: bool,
@@ -99,6 +102,8 @@ class CopyGuard:
         self._folders: set[bytes] = set()
         self.reported: set[bytes] = set()
         self._checked_ports: set[int] = set()
+        self._names = WrittenNames(workspace.private)
+        self._names.job = job
         self._checking, self._has_ended = threading.Lock(), False
         self._installed, self._notifications = threading.Event(), -1
         # A thread that is started by the guarded one would wait for its own answers.
@@ -125,6 +130,8 @@ class CopyGuard:
             self._claims.connect(ConnectionClaim(ClaimKind.CONNECTED, sorted(removed)[:PATHS_MAX]))
         self._installed.set()
         self._server.join(LEFTOVERS_S)
+        self._names.clear()
+        self._names.close()
         if self._notifications >= 0:
             if self._server.is_alive():  # without an answer, their calls would fail once this process has ended
                 answer_elsewhere(self._notifications)
@@ -148,8 +155,15 @@ class CopyGuard:
         return path[len(self._inside) :] if path.startswith(self._inside) else b""
 
     def _note_open(self, path: bytes, flags: int) -> None:
-        if name := self._shorten(path):
-            (self._exclusive if flags & os.O_EXCL else self.appended).add(name)
+        if not (name := self._shorten(path)) or self._has_ended:
+            return
+        if flags & os.O_EXCL:
+            self._exclusive.add(name)
+        elif name not in self.appended:
+            self.appended.add(name)
+            status = status_of(file := self._workspace.locate(name))
+            if (size := status.st_size if status else 0) == 0 or size == self._workspace.entry(name).size:
+                self._names.add(file, name, 0o666, 0, appended_from=size)
 
     def _note_folder(self, path: bytes, thread: int) -> None:
         if not self._claims.has_connected and (name := self._shorten(path)) and not os.path.lexists(path):
@@ -191,7 +205,10 @@ class CopyGuard:
         self.reported = {*held, *written, *created, *(set(progress.updated) - self.appended)}
         shared, folders = sorted(self.reported)[:PATHS_MAX], sorted(self._folders)[:PATHS_MAX]
         claim = ConnectionClaim(shared=shared, folders=folders, may_be_stale=self._may_be_stale)
-        return not self._claims.connect(claim).refusal or self._stop(None)
+        if self._claims.connect(claim).refusal:
+            return self._stop(None)
+        self._names.note_connection()
+        return True
 
     def _select_present(self, paths: set[bytes]) -> set[bytes]:
         return {path for path in paths.copy() if os.path.lexists(self._inside + path)}
@@ -210,7 +227,11 @@ class CopyGuard:
 
     def _note_lock(self, call: LockCall) -> SlowAnswer | None:
         path = name_database(self._shorten(call.path))
-        if call.kind is not LockKind.EXCLUSIVE or not path or path in self.reported or self._has_ended:
+        if call.kind is LockKind.RELEASE or not path or path in self.reported or self._has_ended:
+            return None
+        # Whoever looks into a database that is still empty is about to fill it, and could not wait for the lock then.
+        is_new = self._claims.has_connected and not self._has_content(path)
+        if not (call.kind is LockKind.EXCLUSIVE or is_new) or not os.path.lexists(call.path):
             return None
         self._locked.add(path)
         return partial(self._await_lock, call, path) if self._claims.has_connected else None

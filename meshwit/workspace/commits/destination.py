@@ -322,6 +322,10 @@ class Destination:
         if not attempt.is_finished:
             created = [path for path, _ in plan.transaction.made_folders]
             created += [file.path for file in plan.staged if not file.is_append and file.path not in kept]
+            if attempt.has_connected:  # a list of what has been sent must outlast `resume`
+                created = [
+                    path for path in created if attempt.changes.get(path, ABSENT_ENTRY).kind is not EntryKind.APPENDED
+                ]
             self.unfinished += [(path, describe_status(status_of(locate(self._folder, path)))) for path in created]
         self.kept_files += len(set(kept) - attempt.tool_state)
         self._unpruned_bytes += sum(current[path].entry.size for path in kept if path in current)

@@ -494,6 +494,7 @@ class ViewFilesystem:
         # A reader would get the zeros that `_read_written` has left in the kernel's cache.
         if node.content and node.content.gap and not appends:
             raise node.content.gap
+        was_written = node.content is not None and node.content.is_pending and bool(node.size)
         if flags & os.O_TRUNC:
             self._resize(node, 0)
         elif access != os.O_WRONLY:
@@ -507,6 +508,8 @@ class ViewFilesystem:
         node.appenders += appends
         node.handles += 1
         node.writers += access != os.O_RDONLY
+        if appends or (was_written and access != os.O_RDONLY):  # that decides how it is recovered after a kill
+            self._layer.report_names(node)
         self._files[handle := next(self._handles)] = _FileHandle(node, access != os.O_RDONLY, appends)
         return OpenedFile(handle, is_direct=appends and not self.buffers_writes)
 

@@ -314,6 +314,7 @@ class MountedView:
             return
         parts = ViewParts(self._layer, self._files, self._connection, self._lock, self._expire_cached)
         self.guard = ConnectionGuard(parts, process, self._is_outside, self._note_error)
+        self.guard.on_first_connection = self._names.note_connection
         handlers = CallHandlers(
             may_connect=self.guard.may_connect,
             note_lock=self.guard.locks.note_call,
@@ -582,7 +583,9 @@ class MountedView:
         if node.content is not None:
             # A file with missing bytes is never recovered. The caller has what is whole of a live one.
             missing = node.content.inherited or int(self._has_live_path(node))
-            self._names.add(node.content.file, self._layer.record.observed.shorten(path), node.mode, missing)
+            is_append = 0 < node.appenders == node.writers and node.origin in (b"", path)
+            start = node.content.appended_from if is_append and not self._has_live_path(node) else None
+            self._names.add(node.content.file, self._layer.record.observed.shorten(path), node.mode, missing, start)
 
     def _note_completion(self, closed: ViewNode | None) -> None:
         """Commit the finished changes of a training, whose ranks wait for each other's files."""

@@ -242,7 +242,7 @@ class WriteLayer:
         """Give a node a name that is free."""
         self._set_child(folder, name, node)
         node.parent, node.name = folder, name
-        self._report_names(node)
+        self.report_names(node)
 
     def detach(self, folder: ViewNode, name: bytes, node: ViewNode) -> None:
         """Take a name from a node. A folder must be empty, or have been `take_over`."""
@@ -308,7 +308,7 @@ class WriteLayer:
         self.own(node)
         if node.content is None:
             self._add_content(node)
-            self._report_names(node)
+            self.report_names(node)
         assert node.content is not None
         return node.content
 
@@ -350,7 +350,8 @@ class WriteLayer:
             self.changed_folders.pop(node, None)
             node.origin, node.status, node.is_software = b"", None, False
 
-    def _report_names(self, node: ViewNode) -> None:
+    def report_names(self, node: ViewNode) -> None:
+        """Call `on_name` for a node and all below it."""
         for path, found in self._walk_from(self.locate(node), node) if node.links else ():
             if found.content:
                 self._on_name(found, path)

@@ -27,6 +27,7 @@ class ConnectionGuard:
     Attributes:
         route: that of the running task. The view's owner must set it.
         on_connect: called with the host of each connection to another program; it is empty for a Unix socket.
+        on_first_connection: called once for each task that connects, with the view's lock held.
     """
 
     def __init__(
@@ -38,6 +39,7 @@ class ConnectionGuard:
     ) -> None:
         self.route: CallerRoute
         self.on_connect: Callable[[str], None] = lambda _: None
+        self.on_first_connection: Callable[[], None] = lambda: None
         self._layer, self._view_lock, self._process = view.layer, view.lock, process
         self._is_outside, self._on_fault = is_outside, on_fault
         self._syncs = TaskSyncs(view, process)
@@ -104,6 +106,7 @@ class ConnectionGuard:
             record = self._layer.record
             if not record.observed.fault:
                 record.note_connection()
+                self.on_first_connection()
         if self.has_connected:
             self.locks.begin(route)
 

@@ -43,6 +43,8 @@ CHECK_S: Final = 10.0
 """A task with a lock from before its first connection waits this long for the real one, and is stopped."""
 UPGRADE_S: Final = 0.1
 """How long a shared lock keeps the real one. If lower, more upgrades fail as busy. If higher, readers wait longer."""
+WAL_UPGRADE_S: Final = 3.0
+"""The same for a database in WAL mode. Its shared lock lasts as long as the connection, so a late upgrade fails."""
 UPGRADES_EXPECTED: Final = 4
 """The shared locks in a row that get the real one. SQLite needs two for its first statement."""
 REFRESH_S: Final = 1.0
@@ -61,6 +63,7 @@ class _LockedFile:
         is_held: its real lock is.
         is_outdated: the real one came too late to show the current version, since the task had a shared lock.
         is_changing: it has changed while the task had it open, or the task has changed it.
+        has_wal: it is a database in WAL mode.
         was_exclusive: the task has had an exclusive lock since the real one was taken.
         takers: when the threads were answered that may not have their locks yet.
         waiting: the number of calls that are being answered.
@@ -69,6 +72,7 @@ class _LockedFile:
     is_held: bool = False
     is_outdated: bool = False
     is_changing: bool = False
+    has_wal: bool = False
     was_exclusive: bool = False
     shared_left: int = UPGRADES_EXPECTED
     taken_at: float = 0.0
@@ -173,6 +177,7 @@ class RealLocks:
                     return 0
                 file = self._files.setdefault(path, _LockedFile())
                 file.waiting += 1
+                file.has_wal |= call.path == path + b"-shm"
             try:
                 return self._take(route, call, path, file)
             finally:
@@ -205,11 +210,15 @@ class RealLocks:
             has_missed_change = path in self._look([path]).locks and not self._syncs.is_current(path)
             file.is_changing |= has_missed_change
             file.is_outdated = has_missed_change and not call.waits
+            if file.is_outdated and file.has_wal:
+                detail = f"had {display_path(path)} open in WAL mode while another task changed it"
+                raise ViewFaultError(ViewFaultKind.SHARED, detail, path)
             if file.is_outdated:
                 return errno.EAGAIN if is_exclusive else 0
             self._sync(route, [])
             if call.path == path:
-                file.is_changing |= self._syncs.renew(path, b"/proc/%d/fd/%d" % (call.thread, call.descriptor))
+                file.is_changing |= self._syncs.renew(path, link := b"/proc/%d/fd/%d" % (call.thread, call.descriptor))
+                file.has_wal |= call.kind is LockKind.SHARED and not call.waits and _has_wal_header(link)
         return 0
 
     def _may_upgrade(self, call: LockCall, file: _LockedFile) -> bool:
@@ -290,7 +299,7 @@ class RealLocks:
         """Whether the task needs a real lock, given its own on that file; None if it has none."""
         if is_exclusive is None:
             return False
-        may_upgrade = time.monotonic() - file.taken_at < UPGRADE_S
+        may_upgrade = time.monotonic() - file.taken_at < (WAL_UPGRADE_S if file.has_wal else UPGRADE_S)
         return is_exclusive or file.is_changing or may_upgrade or self._syncs.has_changed(path)
 
 
@@ -298,6 +307,14 @@ def _is_writable(call: LockCall) -> bool:
     """The mode of a link in `/proc` shows how its file was opened."""
     with contextlib.suppress(OSError):
         return bool(os.lstat(b"/proc/%d/fd/%d" % (call.thread, call.descriptor)).st_mode & 0o200)
+    return False
+
+
+def _has_wal_header(link: bytes) -> bool:
+    """See sqlite.org/fileformat.html."""
+    with contextlib.suppress(OSError), open(link, "rb", buffering=0) as file:
+        header = file.read(20)
+        return header.startswith(b"SQLite format 3\0") and header.endswith(b"\2")
     return False
 
 
