@@ -156,7 +156,7 @@ def test_a_program_of_a_python_call_misses_no_file(ends, names):
     is_right = printed == ends.run_plainly(READ.format(names))
     assert is_right == (names == "['a.csv']")
     with contextlib.nullcontext() if is_right else pytest.raises(ValueError, match="which was not sent"):
-        files.finish(commit=True, has_raised=False)
+        files.finish(None, commit=True, has_raised=False)
 
 
 @needs_linux("speed for thousands of files under emulation")

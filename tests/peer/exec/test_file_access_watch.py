@@ -29,7 +29,7 @@ def test_home_in_system_folder_is_device_local(tmp_path):
     home = str(tmp_path / "home")
     variables = os.environ | {"HOME": home, "USERPROFILE": home, "TMPDIR": str(tmp_path)}
     said = subprocess.check_output([sys.executable, "-c", WATCHED, str(tmp_path)], env=variables, text=True)
-    assert said.startswith(f"uses the file {home}")
+    assert said.startswith(f"it uses the file {home}")
 
 
 ENDING = """
