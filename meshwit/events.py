@@ -107,10 +107,15 @@ EXCLUDED_BY: Final = "is excluded by"
 
 
 class PeersLeftOut(Event, frozen=True, tag="left-out"):
-    """Peers excluded from a Grid step, with reasons by name."""
+    """Peers excluded from a Grid step, with reasons by name.
+
+    Attributes:
+        needs: for those that cannot give the tasks something, what that is. It completes "it ...".
+    """
 
     activity: str
     peers: dict[str, str]
+    needs: dict[str, str] = {}
 
 
 class Borrowed(Event, frozen=True, tag="borrowed"):

@@ -434,7 +434,7 @@ class Stream(abc.ABC):
             self.on_event(event)
             return
         if isinstance(event, PeersLeftOut):
-            task_output.show_left_out(event.peers)
+            task_output.show_left_out(event)
         if not isinstance(event, Printed):
             return
         with self._lock:

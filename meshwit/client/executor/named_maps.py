@@ -226,4 +226,4 @@ class _MapReader:
                 if isinstance(event, events.Printed):
                     task_output.show(event.text, event.item, event.peer, stderr=event.stderr)
                 elif isinstance(event, events.PeersLeftOut):
-                    task_output.show_left_out(event.peers)
+                    task_output.show_left_out(event)

@@ -3,21 +3,16 @@
 import logging
 import re
 import sys
-from collections.abc import Mapping
 from itertools import groupby
 
 from meshwit.client.executor import progress_line
-from meshwit.events import EXCLUDED_BY
+from meshwit.events import EXCLUDED_BY, PeersLeftOut
 from meshwit.lazy import lazy_pattern
 from meshwit.model.display_text import DEVICES_NAMED_MAX, list_some
 from meshwit.pycall.worker.task_logging import HANDLED, logs_elsewhere
 
 _logged: set[tuple[str, str]] = set()
 _log = logging.getLogger("meshwit")
-_FILES = lazy_pattern(
-    r"\(((?:uses the file|starts another program|uses shared state|needs the caller).*?)\); it is tried again"
-)
-"""The errors of `worker.file_guard`, in the reason for a device that is left out."""
 _RECORD = lazy_pattern(
     r"^(DEBUG|INFO|WARNING|ERROR|CRITICAL):([\w. -]+!?):(.*(?:\nTraceback .*(?:\n .*)+\n.*)?)\n?", re.M
 )
@@ -27,25 +22,21 @@ _OF_GROUP = lazy_pattern(r"^\[item (\d{1,18})\] (.*\n?)", re.M)
 _NUMBERS = lazy_pattern(r"\d+")
 
 
-def show_left_out(peers: Mapping[str, str]) -> None:
+def show_left_out(event: PeersLeftOut) -> None:
     """Log excluded devices by name, once per reason and process."""
-    news: dict[str, list[str]] = {}
-    for name, reason in peers.items():
+    news: dict[tuple[str, str], list[str]] = {}
+    for name, reason in event.peers.items():
         key = name, _NUMBERS.sub("", reason)
         if key not in _logged and not reason.startswith(EXCLUDED_BY):
             _logged.add(key)
-            news.setdefault(reason, []).append(name)
-    for reason, names in list(news.items())[:DEVICES_NAMED_MAX]:
-        files = _FILES.search(reason)
+            news.setdefault((reason, event.needs.get(name, "")), []).append(name)
+    for (reason, need), names in list(news.items())[:DEVICES_NAMED_MAX]:
         who = list_some(names, DEVICES_NAMED_MAX)
         does, it = ("does", "it") if len(names) == 1 else ("do", "each")
-        if files is None:
-            _log.warning("%s %s not help: %s %s", who, does, it, reason)
+        if need:
+            _log.warning("%s %s not help with a function that %s: such calls run on this device", who, does, need)
         else:
-            why = "such calls run on this device"
-            if files[1].startswith("uses shared state"):
-                why = "it exists only on this device"
-            _log.warning("%s %s not help with a function that %s: %s", who, does, files[1], why)
+            _log.warning("%s %s not help: %s %s", who, does, it, reason)
     if rest := [name for names in list(news.values())[DEVICES_NAMED_MAX:] for name in names]:
         _log.warning("left out for other reasons: %s", list_some(rest))
 

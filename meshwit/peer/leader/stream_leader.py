@@ -410,7 +410,14 @@ class StreamLeader(Leader):
         unwanted = {name for name, reason in self._step.left_out.items() if reason.startswith(events.EXCLUDED_BY)}
         peers = {name: reason for name, reason in peers.items() if name not in unwanted}
         if peers and self._for_program:
-            self._notify(events.PeersLeftOut(at=now - self._started, activity=self._step.activity, peers=peers))
+            self._notify(
+                events.PeersLeftOut(
+                    at=now - self._started,
+                    activity=self._step.activity,
+                    peers=peers,
+                    needs=self._step.name_needs(self.names),
+                )
+            )
 
     def _expect_items(self) -> None:
         """Tell the scheduler how many items are yet to come.

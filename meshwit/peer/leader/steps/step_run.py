@@ -6,12 +6,12 @@ sends it.
 """
 
 from collections import ChainMap, Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from typing import Any, Final
 
 import msgspec
 
-from meshwit.attempts.causes import UNCHECKED_FAILURE
+from meshwit.attempts.causes import UNCHECKED_FAILURE, DiscardReason
 from meshwit.attempts.verdicts import AttemptVerdict, judge
 from meshwit.bench.cores import ALL_CORES
 from meshwit.blob import Blob
@@ -49,6 +49,8 @@ SCHEDULING: Final = SchedulerConfig(beats=True, silence_min_s=1.0, overdue_min_s
 _BLOB: Final = lazy_pattern(r"<blob [^<>]*>")
 _NAMED_AMONG: Final = 10_000
 """Maximum number of task values searched for the blobs in a message."""
+
+_NEEDS: Final = DiscardReason.UNSENT, DiscardReason.PROGRAM, DiscardReason.SPECIAL
 
 
 class StepRun:
@@ -166,6 +168,8 @@ class StepRun:
         """The items that wait for the submitter's device, each with the reason."""
         self.parks_failures = False
         """Only that device can tell whether a failure is the item's own."""
+        self.unmet_needs: dict[PeerId, str] = {}
+        """See `PeersLeftOut.needs`; for the latest failure on each peer."""
         self.is_confined = False
         """Its tasks run only on the `judge`, or else one at a time."""
         self.retiring: dict[PeerId, str] = {}
@@ -251,6 +255,12 @@ class StepRun:
         if not self.is_stuck:
             rest = (number for number in range(self.total) if not self.settled(number))
             self.parked = dict.fromkeys(rest, "can run on no device that is online") | self.parked
+
+    def name_needs(self, names: Mapping[PeerId, str]) -> dict[str, str]:
+        """Return `unmet_needs` by the names of the peers that are left out."""
+        return {
+            names[peer]: need for peer, need in self.unmet_needs.items() if need and names.get(peer) in self.left_out
+        }
 
     @property
     def has_home(self) -> bool:
@@ -421,6 +431,7 @@ class StepRun:
             return True
         # even during a duplicate run, or two peers would pass it back and forth
         self._attribution.failed(number, peer, fault)
+        self.unmet_needs[peer] = fault.discard.detail if fault.discard and fault.discard.reason in _NEEDS else ""
         if peer != self.judge and self.scheduler.runs_elsewhere(number, peer):
             return True
         if self._needs_larger_peer(number, peer, fault) or self._retries.again(number, fault):
