@@ -161,23 +161,25 @@ with meshwit.Executor(requires="not home") as executor:
     print(flush=True)
     while not os.path.exists("go"):
         time.sleep(0.05)
-    executor.submit(os.rename, "first", "second").result()
+    print(executor.submit(lambda: os.rename("first", "second") or "renamed").result())
 """
 
 
 @long
-def test_a_device_that_is_lost_during_a_commit_causes_a_warning():
+def test_a_call_whose_device_is_lost_during_its_commit_has_its_result():
     with desk_of(2, variables={"MESHWIT_DEBUG": "1"}) as desk:
         (shell := desk.shell("work")).folder.joinpath("main.py").write_text(WRITING_TWICE)
         with shell.start(f"exec {sys.executable} main.py") as process, contextlib.ExitStack() as stack:
             stack.callback(process.kill)
             process.stdout.readline()
-            stack.enter_context(hold_lock(next(desk.base.glob("d0/**/undo/locks/*"))))
-            shell("touch go")
-            log = DebugLog(desk.caller)
-            wait_for(lambda: log.find(r"job \w+, attempt .*(?:\n    .*)*second"), "the commit waits", *desk.devices)
-            desk.devices[1].kill()
-            assert any("was lost while the changes of 1 call were applied" in line for line in process.stderr)
+            with hold_lock(next(desk.base.glob("d0/**/undo/locks/*"))):
+                shell("touch go")
+                log = DebugLog(desk.caller)
+                wait_for(lambda: log.find(r"job \w+, attempt .*(?:\n    .*)*second"), "the commit waits", *desk.devices)
+                desk.devices[1].kill()
+                wait_for(lambda: "d1" not in desk.caller.alive(), "the device is lost", desk.caller)
+            output, errors = process.communicate(timeout=60)
+        assert output == "renamed\n" and (shell.folder / "second").exists(), errors
 
 
 @long
