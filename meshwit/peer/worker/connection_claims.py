@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+from collections.abc import Callable
 from typing import Final
 
 from meshwit.attempts.causes import OVERTAKEN
@@ -52,6 +53,15 @@ class ConnectionClaims:
                     batch.connected.add(item)
                 return waiting.result()
         return ClaimAnswer(OVERTAKEN)
+
+    def withdraw(self, number: int, refuse: Callable[[], None]) -> None:
+        """Refuse a step that this device is unfit for, once its connected tasks have ended."""
+        step = self._host.hosted(number)
+        if step is None or not any(batch.connected for batch in step.running.values()):
+            refuse()
+        else:
+            step.is_withdrawing = True
+            self._loop.call_later(RECHECK_S, self.withdraw, number, refuse)
 
     def _find_step(self, number: int) -> HostedStep | None:
         step = self._host.hosted(self._host.batches.step_number(number))

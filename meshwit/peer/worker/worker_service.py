@@ -72,7 +72,6 @@ from meshwit.workspace.file_view.view_variables import select_own
 Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
 DISOWNED = "runs arbitrary code only for its owner, and is no longer yours: `meshwit mine` links the devices again"
-WITHDRAWAL_POLL_S = 0.2
 BEGUN_AFTER_S = 0.002
 """Delay before reporting that a batch started. A short batch's results arrive first and make the report unnecessary."""
 SANDBOX_MEMORY_SHARE = 0.75
@@ -633,13 +632,7 @@ class WorkerService:
         return msgspec.structs.replace(sandbox, limits=limits)
 
     def _withdraw(self, number: int, reason: str) -> None:
-        """Refuse a step that this device is unfit for, once its connected tasks have ended."""
-        step = self.host.hosted(number)
-        if step is None or not any(batch.connected for batch in step.running.values()):
-            self._refuse(number, reason)
-        else:
-            step.is_withdrawing = True
-            self._loop.call_later(WITHDRAWAL_POLL_S, self._withdraw, number, reason)
+        self.claims.withdraw(number, partial(self._refuse, number, reason))
 
     def _refuse(self, number: int, reason: str) -> None:
         self._perform(self.host.refuse(number, reason, self._loop.time()))

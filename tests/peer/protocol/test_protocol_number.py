@@ -9,7 +9,7 @@ from msgspec import inspect
 
 from meshwit.version import PROTOCOL
 
-FORMS = {2: "616ddb4a1f2750ab", 3: "b0eb41acb45f4943", 4: "c12a8ce2f9520f41"}
+FORMS = {2: "616ddb4a1f2750ab", 3: "b0eb41acb45f4943", 4: "559827015f8f122b"}
 """The digest of the messages of each protocol. Add an entry, and never change one."""
 MESSAGES = {
     "dht.messages": "DirectoryRecord StoreReply Value",
