@@ -225,7 +225,7 @@ class WatchedWorkerService(WorkerService):
     def __init__(self, me: PeerId, pool: SimulatedPool, *arguments: Any, watch: JobObserver, **named: Any) -> None:
         super().__init__(me, pool, *arguments, **named)
         self.host = WatchedHost(me, pool.size, watch)
-        self.claims = ConnectionClaims(self.host, self._send)
+        self.claims = ConnectionClaims(self.host, self._send, lambda *_: None)  # no simulated device is unfit
         self._opened = pool.opened
 
     def _prepare(self, effect: do.PreparePoolStep) -> None:

@@ -20,8 +20,8 @@ RECHECK_S: Final = 0.1
 class ConnectionClaims:
     """The claims that wait for their answers. Create it on the running loop."""
 
-    def __init__(self, host: TaskHost, send: MessageSender[ClaimRequest]) -> None:
-        self._host, self._send = host, send
+    def __init__(self, host: TaskHost, send: MessageSender[ClaimRequest], refuse: Callable[[int, str], None]) -> None:
+        self._host, self._send, self._refuse = host, send, refuse
         self._loop = asyncio.get_running_loop()
         self._serials = itertools.count(1)
         self._pending: dict[tuple[PeerId, int], asyncio.Future[ClaimAnswer]] = {}
@@ -54,14 +54,14 @@ class ConnectionClaims:
                 return waiting.result()
         return ClaimAnswer(OVERTAKEN)
 
-    def withdraw(self, number: int, refuse: Callable[[], None]) -> None:
+    def withdraw(self, number: int, reason: str) -> None:
         """Refuse a step that this device is unfit for, once its connected tasks have ended."""
         step = self._host.hosted(number)
         if step is None or not any(batch.connected for batch in step.running.values()):
-            refuse()
+            self._refuse(number, reason)
         else:
             step.is_withdrawing = True
-            self._loop.call_later(RECHECK_S, self.withdraw, number, refuse)
+            self._loop.call_later(RECHECK_S, self.withdraw, number, reason)
 
     def _find_step(self, number: int) -> HostedStep | None:
         step = self._host.hosted(self._host.batches.step_number(number))

@@ -138,8 +138,8 @@ class WorkerService:
         self.host.slot_grants.resources.supply = supply
         self.pools = PoolSet(pool)
         self.persistent_steps = PersistentSteps(self.host, self.pools)
-        self.environments = StepEnvironments(self._spawn, self._announce, self._withdraw)
-        self._views = StepViews(lambda *refusal: self._loop.call_soon(self._withdraw, *refusal), self._notify_caller)
+        self.environments = StepEnvironments(self._spawn, self._announce, lambda *unfit: self.claims.withdraw(*unfit))
+        self._views = StepViews(lambda *unfit: self._loop.call_soon(self.claims.withdraw, *unfit), self._notify_caller)
         self._pool_options = pool_options or {}
         scratch = self._pool_options.get("codec_setup", {}).get("scratch", "")
         self._templates = StepTemplates(sources, scratch)
@@ -165,7 +165,7 @@ class WorkerService:
         """See `ViewService.access_for`."""
         self.capabilities: Mapping[str, object] = {}
         self._send = send
-        self.claims = ConnectionClaims(self.host, send)
+        self.claims = ConnectionClaims(self.host, send, self._refuse)
         self._loop = asyncio.get_running_loop()
         self._left: dict[int, int] = {}
         self._step_of: dict[int, int] = {}
@@ -631,9 +631,6 @@ class WorkerService:
         limits = msgspec.structs.replace(sandbox.limits, memory_bytes=memory_bytes, time_s=time_s)
         return msgspec.structs.replace(sandbox, limits=limits)
 
-    def _withdraw(self, number: int, reason: str) -> None:
-        self.claims.withdraw(number, partial(self._refuse, number, reason))
-
     def _refuse(self, number: int, reason: str) -> None:
         self._perform(self.host.refuse(number, reason, self._loop.time()))
 
@@ -688,7 +685,7 @@ class WorkerService:
             self.pools.submit(batch, self._on_results, self._on_begun)
         except (ValueError, CodecError, OSError) as reason:  # no pool has the step, or none can be made
             self._forget(effect.number)
-            self._loop.call_soon(self._withdraw, effect.step, str(reason))
+            self._loop.call_soon(self.claims.withdraw, effect.step, str(reason))
 
     def _read_pickles(self, effect: do.SubmitBatch) -> Iterator[Buffer]:
         """Yield the first parts of a batch. A large function travels in a buffer or a blob of its own."""
@@ -723,7 +720,7 @@ class WorkerService:
             # A device error, not an item error; other devices may not have it.
             cause = unstartable[0].traceback.strip().rpartition("\n")[2]
             step = self.host.batches.step_number(results.batch_id)
-            self._withdraw(step, ": ".join(filter(None, [unstartable[0].message, cause])))
+            self.claims.withdraw(step, ": ".join(filter(None, [unstartable[0].message, cause])))
         elif results.numbers:
             header, buffers = results.encoded or (b"", [])
             outputs, reported = self._early.ended(
