@@ -39,17 +39,17 @@ class Discard(NamedTuple):
     Attributes:
         detail: completes "it ...".
         paths: the files concerned.
-        is_doubt: nothing is known to be wrong, and only a repeat could tell.
+        is_unconfirmed: nothing is known to be wrong, and only a repeat could tell.
     """
 
     reason: DiscardReason
     detail: str
     paths: Sequence[bytes] = ()
-    is_doubt: bool = False
+    is_unconfirmed: bool = False
 
 
 OVERTAKEN: Final = Discard(DiscardReason.OVERTAKEN, DiscardReason.OVERTAKEN.value)
-UNCHECKED_FAILURE: Final = Discard(DiscardReason.FAILURE, DiscardReason.FAILURE.value, is_doubt=True)
+UNCHECKED_FAILURE: Final = Discard(DiscardReason.FAILURE, DiscardReason.FAILURE.value, is_unconfirmed=True)
 """A task has failed, and its device may be the cause."""
 
 

@@ -150,17 +150,13 @@ class SharedFiles:
 
     def _would_deadlock(self, attempt: Hashable, wanted: list[bytes]) -> bool:
         """Whether the holders of these paths wait for an attempt, directly or through others."""
-        blockers = [
-            other for other, paths in self._connected.items() if other != attempt and paths.intersection(wanted)
-        ]
+        blockers = [holder for holder in self._list_holders(wanted) if holder != attempt]
         for blocker in blockers:  # it grows
-            awaited = self._awaited.get(blocker, ())
-            blockers += [
-                other
-                for other, paths in self._connected.items()
-                if other not in blockers and paths.intersection(awaited)
-            ]
+            blockers += [each for each in self._list_holders(self._awaited.get(blocker, [])) if each not in blockers]
         return attempt in blockers
+
+    def _list_holders(self, paths: list[bytes]) -> list[Hashable]:
+        return [attempt for attempt, held in self._connected.items() if held.intersection(paths)]
 
     def note_conflict(self, path: bytes) -> None:
         """Note that tasks coordinate through this file, or that a connected one has failed over it."""

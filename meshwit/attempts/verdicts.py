@@ -15,11 +15,11 @@ class AttemptVerdict(enum.Enum):
     """Its item fails, with an error that names the cause."""
 
 
-def judge(discard: Discard | None, *, has_connected: bool, may_repeat: bool = True) -> AttemptVerdict:
+def judge(discard: Discard | None, *, has_connected: bool) -> AttemptVerdict:
     """Judge an attempt by what was found wrong with it."""
-    if discard is None or (has_connected and discard.is_doubt):
+    if discard is None or (has_connected and discard.is_unconfirmed):
         return AttemptVerdict.COUNTS
-    return AttemptVerdict.REPEATS if may_repeat and not has_connected else AttemptVerdict.FAILS
+    return AttemptVerdict.FAILS if has_connected else AttemptVerdict.REPEATS
 
 
 def describe_final_failure(discard: Discard) -> str:

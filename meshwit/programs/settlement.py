@@ -287,7 +287,7 @@ class Settlement:
         yield self._check_marks(run, reply, attempt)
         if reserved := sorted(self._reserved & attempt.changes.keys()):
             detail = f"changed {display_path(reserved[0])}, as other runs do"
-            yield Discard(DiscardReason.CONFLICT, detail, reserved, is_doubt=True)
+            yield Discard(DiscardReason.CONFLICT, detail, reserved, is_unconfirmed=True)
 
     def _keep_remains(
         self, reply: RunReply, attempt: Attempt, label: str, error: str, record: Callable[[RunReply], CompletionRecord]
@@ -369,11 +369,11 @@ class Settlement:
             return Discard(DiscardReason.UNUSABLE, "claims a view that it was not offered")
         may_repeat = self.policy.allows_repeats and not self.policy.requires_view
         if reply.failure and may_repeat and (refusal := find_refusal(self._read_errors(reply))):
-            return Discard(DiscardReason.NO_VIEW, f'failed in a view with "{refusal}"', is_doubt=True)
+            return Discard(DiscardReason.NO_VIEW, f'failed in a view with "{refusal}"', is_unconfirmed=True)
         updated = [path for path in attempt.findings.read or () if attempt.kinds and attempt.kinds.is_data(path)]
         if run.in_place and self.has_runs_in_place and updated:
             detail = f"updated {display_path(updated[0])}, while other runs work in place"
-            return Discard(DiscardReason.NO_VIEW, detail, is_doubt=True)
+            return Discard(DiscardReason.NO_VIEW, detail, is_unconfirmed=True)
         return None
 
     def _check_marks(self, run: PreparedRun, reply: RunReply, attempt: Attempt) -> Discard | None:
@@ -389,7 +389,7 @@ class Settlement:
             return None
         policy.ignores_marks = attempt.is_home
         detail = f"did nothing on {reply.device}, where {display_path(marked)} lacks its attributes"
-        return None if attempt.is_home else Discard(DiscardReason.MARKS, detail, [marked], is_doubt=True)
+        return None if attempt.is_home else Discard(DiscardReason.MARKS, detail, [marked], is_unconfirmed=True)
 
     def _describe_in_view(self, run: PreparedRun, reply: RunReply, observed: TaskObservations) -> Attempt:
         is_home, policy = run.audience >= Audience.HOME or reply.proof == self._folder.secret, self.policy

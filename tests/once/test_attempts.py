@@ -22,7 +22,7 @@ def test_only_an_attempt_that_has_not_connected_is_repeated(reason):
     assert judge(Discard(reason, ""), has_connected=True) is AttemptVerdict.FAILS
 
 
-def test_a_doubt_does_not_fail_a_connected_attempt():
+def test_an_unconfirmed_cause_does_not_fail_a_connected_attempt():
     assert judge(UNCHECKED_FAILURE, has_connected=True) is AttemptVerdict.COUNTS
 
 

@@ -206,10 +206,8 @@ def _write_file(
         return value, TaskFault(kind, message, output=output, span=span)
     except Exception as reason:
         kind = "unencodable" if step.settings.runs_programs and isinstance(reason, ValueError) else "raised"
-        message, has_connected = (
-            exception_message(type_name(reason), str(reason)),
-            number in step.scheduler.assignments.claims,
-        )
+        message = exception_message(type_name(reason), str(reason))
+        has_connected = number in step.scheduler.assignments.claims
         return None, TaskFault(kind, message, span=span, has_connected=has_connected)
 
 

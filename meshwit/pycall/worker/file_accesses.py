@@ -249,7 +249,7 @@ class FileAccesses:
             if self._mirror or os.listdir(self._workspace.folder):
                 with self._use_mirror() as mirror:
                     unused = self._respelled.find_unused(self._workspace.recording)
-                    if unused and not RunningTask.has_connected:  # that is only a doubt
+                    if unused and not RunningTask.has_connected:  # only a repeat could confirm that
                         raise ValueError(f"{os.path.basename(unused)}, whose path a program may have taken for text")
                     mirror.finish(value, commit=commit, has_raised=has_raised, drive=self._drive)
                     self.left_open = mirror.left_open

@@ -190,19 +190,21 @@ def check_findings(attempt: Attempt) -> Discard | None:
         return Discard(DiscardReason.SPELLING, findings.misspelled)
     if findings.special:
         return Discard(DiscardReason.SPECIAL, findings.special)
-    doubt = _find_doubt(attempt)
-    return None if judge(doubt, has_connected=attempt.has_connected) is AttemptVerdict.COUNTS else doubt
+    unconfirmed = _find_unconfirmed(attempt)
+    return None if judge(unconfirmed, has_connected=attempt.has_connected) is AttemptVerdict.COUNTS else unconfirmed
 
 
-def _find_doubt(attempt: Attempt) -> Discard | None:
+def _find_unconfirmed(attempt: Attempt) -> Discard | None:
     if (unused := attempt.findings.unused) is not None:
-        return Discard(DiscardReason.SPELLING, f"may have taken {display_path(unused or b'.')} for text", is_doubt=True)
+        return Discard(
+            DiscardReason.SPELLING, f"may have taken {display_path(unused or b'.')} for text", is_unconfirmed=True
+        )
     if attempt.checks_deletions and attempt.is_finished and (lost := find_unexplained_deletion(attempt)):
         detail = f"deleted {display_path(lost)} and left no file of a similar name"
-        return Discard(DiscardReason.DELETION, detail, [lost], is_doubt=True)
+        return Discard(DiscardReason.DELETION, detail, [lost], is_unconfirmed=True)
     if attempt.swept and attempt.checks_swept and attempt.is_finished:
         detail = f"deleted {display_path(attempt.swept[0])} without naming it, unless a cleaner did"
-        return Discard(DiscardReason.CLEANED, detail, attempt.swept[:1], is_doubt=True)
+        return Discard(DiscardReason.CLEANED, detail, attempt.swept[:1], is_unconfirmed=True)
     return None
 
 

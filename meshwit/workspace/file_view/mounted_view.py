@@ -345,7 +345,7 @@ class MountedView:
     def _note_interruption(self) -> None:
         """Without the mount, a signal could not have made any of the intercepted changes fail.
 
-        That is only a doubt, since most programs repeat such a call.
+        A connected task still counts, since most programs repeat such a call.
         """
         if not self._layer.record.observed.has_connected:
             self._note_error(SharingFaultError("got a signal while it renamed, mapped or tested a file"))

@@ -443,7 +443,7 @@ class StepRun:
             return False
         if fault.pickled and self.is_for_caller and not self.checks_exceptions:
             return False
-        self._attribution.judge = self.judge if self.judge in self.workers else None  # also while it has no free slot
+        self._attribution.judge = self.judge if self.has_home else None  # also while it has no free slot
         is_open = not self.settings.once and self._attribution.is_open(number, fault, self.done_by)
         return is_open and (self._attribution.judge is not None or self.scheduler.has_other(self._unfit(number)))
 
